@@ -19,6 +19,14 @@ pub fn memory_bytes() -> usize {
     address_space().map_or(memory, |bytes| bytes.min(memory))
 }
 
+/// Whether a cgroup lets the process use fewer CPUs than it may run on. `cores` is its `available_parallelism`.
+pub fn has_cpu_quota(cores: usize) -> bool {
+    #[cfg(target_os = "linux")]
+    return rustix::thread::sched_getaffinity(None).is_ok_and(|allowed| allowed.count() as usize > cores);
+    #[cfg(not(target_os = "linux"))]
+    return cores == 0;
+}
+
 fn address_space() -> Option<usize> {
     getrlimit(Resource::As).current.and_then(|bytes| usize::try_from(bytes).ok())
 }

@@ -131,13 +131,10 @@ fn small_files_of_very_many_partitions_become_a_shared_one(writer: SoleWriter) {
     c.create_topic("t", 70, &[]).unwrap();
     let folder = writer.lake().join("lipno/t");
     let mut ends = vec![0; 70];
-    // The first partition has files at both ends of the order, and no commit has news of eight.
-    let groups = std::iter::once(vec![0]).chain((0..14).map(|g| (g * 5..g * 5 + 5).collect()));
-    for partitions in groups {
-        for p in partitions {
-            c.produce("t", p as i32, batch(ends[p], 1, Codec::None)).unwrap();
-            ends[p] += 1;
-        }
+    // The first partition has files at both ends of the order, and each commit has news of one.
+    for p in std::iter::once(0).chain(0..70) {
+        c.produce("t", p as i32, batch(ends[p], 1, Codec::None)).unwrap();
+        ends[p] += 1;
         wait_committed(&broker, "t", &ends);
     }
     assert!(glob(&folder).iter().all(|f| !is_shared(f)));

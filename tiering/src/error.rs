@@ -194,6 +194,7 @@ impl From<CompactError> for LakeError {
         let kind: Kind = match &e {
             CompactError::Store(e) => of_store(e),
             CompactError::Put(..) => Retry,
+            CompactError::Fetch(why) => return why.clone(),
             CompactError::Gone(_) => Conflict,
             CompactError::Parquet(..) | CompactError::Arrow(..) => Damaged,
             // The files are sound, but cannot be merged.

@@ -149,6 +149,12 @@ impl ArrangedFileName {
     }
 }
 
+/// The append day in the name of an ordered or arranged file.
+pub fn day_of(path: &str) -> Option<Day> {
+    let ordered = OrderedFileName::parse(path).map(|name| name.day);
+    ordered.or_else(|| Some(ArrangedFileName::parse(path)?.day))
+}
+
 /// The location of the table whose ordered or arranged file has this path.
 pub fn location_of(path: &str) -> &str {
     // Four parts follow the location: `data`, the day, the partition or spec, and the file.
@@ -172,7 +178,7 @@ pub fn data_prefix(location: &str) -> String {
 }
 
 /// Folder of a table's metadata: metadata files, manifest lists, manifests.
-fn metadata_prefix(location: &str) -> String {
+pub fn metadata_prefix(location: &str) -> String {
     format!("{location}/metadata")
 }
 
@@ -181,10 +187,27 @@ pub fn metadata_file(location: &str, version: u64, uuid: &str) -> String {
     format!("{}/{version:05}-{uuid}.metadata.json", metadata_prefix(location))
 }
 
+/// How the name of a compressed metadata file ends.
+const GZIP_METADATA: &str = ".gz.metadata.json";
+
+/// Like `metadata_file`, for one in gzip.
+pub fn gzip_metadata_file(location: &str, version: u64, uuid: &str) -> String {
+    format!("{}/{version:05}-{uuid}{GZIP_METADATA}", metadata_prefix(location))
+}
+
+pub fn is_gzip_metadata_file(path: &str) -> bool {
+    path.ends_with(GZIP_METADATA)
+}
+
+/// A metadata file's path without its ending.
+fn metadata_stem(path: &str) -> Option<&str> {
+    path.strip_suffix(GZIP_METADATA).or_else(|| path.strip_suffix(".metadata.json"))
+}
+
 /// The version in the name of a metadata file of ours.
 pub fn parse_metadata_file(path: &str) -> Option<u64> {
     let (_, name) = path.rsplit_once("/metadata/")?;
-    let (version, uuid) = name.strip_suffix(".metadata.json")?.split_once('-')?;
+    let (version, uuid) = metadata_stem(name)?.split_once('-')?;
     let is_ours = version.len() >= 5 && version.bytes().all(|byte| byte.is_ascii_digit()) && is_uuid(uuid);
     if is_ours { version.parse().ok() } else { None }
 }
@@ -193,7 +216,7 @@ pub fn parse_metadata_file(path: &str) -> Option<u64> {
 pub fn is_same_commit(metadata_file: &str, manifest_list: &str) -> bool {
     let Some(stem) = manifest_list.strip_suffix(".avro") else { return false };
     let uuid = stem.len().checked_sub(UUID_LEN).and_then(|start| stem.get(start..));
-    uuid.is_some_and(|uuid| metadata_file.ends_with(&format!("{uuid}.metadata.json")))
+    uuid.zip(metadata_stem(metadata_file)).is_some_and(|(uuid, stem)| stem.ends_with(uuid))
 }
 
 /// The note of how far a table's rows have expired. It is outside the folder of the metadata, which it is to outlast.

@@ -13,24 +13,27 @@
 use crate::LakeError::{self, Conflict, Damaged, Refused};
 use crate::Reason;
 use crate::iceberg::expire::ChainCut;
+use crate::iceberg::gzip;
 use crate::iceberg::manifest::{self, DataFile, EntryStatus, ManifestEntry, ManifestFile};
 use crate::iceberg::metadata::{OFFSETS, Snapshot, TableMetadata};
-use crate::iceberg::root::{LastAppend, RootPlan, TableAtCut, offsets_of};
-use crate::layout::OrderedFileName;
+use crate::iceberg::root::{LastAppend, TableAtCut, offsets_of};
+use crate::iceberg::twins::Twin;
+use crate::layout::{self, OrderedFileName};
 use crate::store::Store;
 use futures::{StreamExt, TryStreamExt, stream};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The size limit for any object of a table's metadata. A metadata file is normally below 1 MiB.
 pub const METADATA_BYTES_MAX: u64 = 64 << 20;
 
-/// Reads a metadata file, manifest list or manifest that must exist.
+/// Reads a metadata file, manifest list or manifest that must exist. A compressed metadata file is given plain.
 pub async fn fetch(store: &Store, uri: &str) -> Result<bytes::Bytes, LakeError> {
     let path = store
         .path_of(uri)
         .ok_or_else(|| Refused(format!("{uri} is not in the lake, which is at {}", store.uri("")).into()))?;
     let found = store.get(&path, METADATA_BYTES_MAX).await?;
-    found.ok_or_else(|| Damaged(format!("{uri} is missing").into()))
+    let stored = found.ok_or_else(|| Damaged(format!("{uri} is missing").into()))?;
+    gzip::plain(stored).map_err(|e| Damaged(Reason::of(e).at(uri)))
 }
 
 /// Reads a snapshot's manifest list.
@@ -42,27 +45,72 @@ pub async fn manifests(store: &Store, snapshot: &Snapshot) -> Result<Vec<Manifes
 /// Manifests that are read at once.
 const CONCURRENT_READS: usize = 8;
 
+/// The entries of one manifest, with its URI.
+async fn read_manifest(store: &Store, uri: String) -> Result<(String, Vec<ManifestEntry>), LakeError> {
+    let bytes = fetch(store, &uri).await?;
+    let entries = manifest::read(&bytes).map_err(|e| Damaged(Reason::of(e).at(&uri)))?;
+    Ok((uri, entries))
+}
+
 /// The entries of manifests, by their URIs.
 pub async fn entries(
     store: &Store,
     uris: Vec<String>,
 ) -> Result<BTreeMap<String, Vec<ManifestEntry>>, LakeError> {
-    let read_manifest = async |uri: String| -> Result<(String, Vec<ManifestEntry>), LakeError> {
-        let bytes = fetch(store, &uri).await?;
-        let entries = manifest::read(&bytes).map_err(|e| Damaged(Reason::of(e).at(&uri)))?;
-        Ok((uri, entries))
+    stream::iter(uris).map(|uri| read_manifest(store, uri)).buffered(CONCURRENT_READS).try_collect().await
+}
+
+/// Adds those of `manifests` to `found` that have a live file with one of these URIs. Returns how many of the files none has.
+/// It reads the manifests of the files' days first, and no more once it has found all.
+pub async fn find_files(
+    store: &Store,
+    manifests: &[ManifestFile],
+    uris: &BTreeSet<String>,
+    found: &mut BTreeMap<String, Vec<ManifestEntry>>,
+) -> Result<usize, LakeError> {
+    let count_in = |entries: &[ManifestEntry]| {
+        let live = entries.iter().filter(|entry| entry.status != EntryStatus::Deleted);
+        live.filter(|entry| uris.contains(&entry.file.path)).count()
     };
-    stream::iter(uris).map(read_manifest).buffered(CONCURRENT_READS).try_collect().await
+    let mut missing = uris.len().saturating_sub(found.values().map(|entries| count_in(entries)).sum());
+
+    let days = BTreeSet::from_iter(uris.iter().filter_map(|uri| layout::day_of(uri)));
+    let unread = manifests.iter().filter(|manifest| !found.contains_key(&manifest.path));
+    let (likely, unlikely): (Vec<_>, Vec<_>) =
+        unread.partition(|manifest| days.iter().any(|day| manifest.may_have_days(&(day.0..=day.0))));
+
+    for group in [likely, unlikely] {
+        let paths = Vec::from_iter(group.into_iter().map(|manifest| manifest.path.clone()));
+        let mut reads = stream::iter(paths).map(|uri| read_manifest(store, uri)).buffered(CONCURRENT_READS);
+        while missing > 0
+            && let Some((uri, entries)) = reads.try_next().await?
+        {
+            let count = count_in(&entries);
+            missing = missing.saturating_sub(count);
+            if count > 0 {
+                found.insert(uri, entries);
+            }
+        }
+    }
+    Ok(missing)
+}
+
+/// The files that these manifests have not deleted, in their order.
+pub async fn files_in(store: &Store, manifests: &[ManifestFile]) -> Result<Vec<DataFile>, LakeError> {
+    let uris = Vec::from_iter(manifests.iter().map(|manifest| manifest.path.clone()));
+    let mut reads = stream::iter(uris).map(|uri| read_manifest(store, uri)).buffered(CONCURRENT_READS);
+
+    let mut files = Vec::new();
+    while let Some((_, entries)) = reads.try_next().await? {
+        let live = entries.into_iter().filter(|entry| entry.status != EntryStatus::Deleted);
+        files.extend(live.map(|entry| entry.file));
+    }
+    Ok(files)
 }
 
 /// The data files of a snapshot, and the delete files that a state table may have.
 pub async fn live_files(store: &Store, snapshot: &Snapshot) -> Result<Vec<DataFile>, LakeError> {
-    let uris: Vec<String> =
-        manifests(store, snapshot).await?.into_iter().map(|manifest| manifest.path).collect();
-    let mut entries_by_uri = entries(store, uris.clone()).await?;
-
-    let in_list_order = uris.iter().filter_map(|uri| entries_by_uri.remove(uri)).flatten();
-    Ok(in_list_order.filter(|entry| entry.status != EntryStatus::Deleted).map(|entry| entry.file).collect())
+    files_in(store, &manifests(store, snapshot).await?).await
 }
 
 /// The offset properties in a snapshot's manifest list or summary, as text by key.
@@ -149,31 +197,53 @@ async fn locate_added_rows(
     Ok(Some(LastAppend { files: successors, other_manifests, offsets, parent_offsets: before }))
 }
 
-/// Reads the files and offsets that the table had in the snapshot at which its history is cut.
-async fn state_at_cut(store: &Store, table: &TableMetadata, cut: ChainCut) -> Result<TableAtCut, LakeError> {
+/// The twins that the table's present root has of these manifests, and that are still in the store.
+async fn former_twins(
+    store: &Store,
+    table: &TableMetadata,
+    large: &[ManifestFile],
+) -> Result<Vec<Twin>, LakeError> {
+    let Some(root) = table.chain().first().copied().filter(|root| root.is_root() && !large.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let bytes = fetch(store, &root.manifest_list).await?;
+    let header = manifest::read_list_header(&bytes).map_err(LakeError::damaged)?;
+    let list = manifest::read_list(&bytes).map_err(LakeError::damaged)?;
+
+    let if_stored = async |twin: Twin| -> Result<Option<Twin>, LakeError> {
+        let size = store.size_of(&store.path_of(&twin.manifest.path).unwrap_or_default()).await?;
+        Ok((size == u64::try_from(twin.manifest.bytes).ok()).then_some(twin))
+    };
+    let listed = Vec::from_iter(large.iter().filter_map(|manifest| Twin::find(manifest, &header, &list)));
+    let stored: Vec<_> = stream::iter(listed).map(if_stored).buffered(CONCURRENT_READS).try_collect().await?;
+    Ok(stored.into_iter().flatten().collect())
+}
+
+/// Reads the files and offsets that the table had in the snapshot at which its history is cut. Also returns the large
+/// manifests of that snapshot which have no twin yet; their files are not read. The twins are still those of the last root.
+pub async fn state_at_cut(
+    store: &Store,
+    table: &TableMetadata,
+    cut: ChainCut,
+) -> Result<(TableAtCut, Vec<ManifestFile>), LakeError> {
     let snapshot = snapshot_by_id(table, cut.snapshot_id)
         .ok_or_else(|| Conflict("the table no longer has it".into()))?;
-    let files = live_files(store, snapshot).await?;
 
-    // The last snapshot that added rows before the cut may stay in the history, as the root's child.
-    let last = match cut.last_append_id.and_then(|id| snapshot_by_id(table, id)) {
+    // The last snapshot that added rows before the cut may stay in the history, as the root's child. The root then leaves
+    // its files out, which a twin cannot.
+    let last_append = cut.last_append_id.and_then(|id| snapshot_by_id(table, id));
+    let mut read_whole = manifests(store, snapshot).await?;
+    let mut large =
+        Vec::from_iter(read_whole.extract_if(.., |manifest| manifest.is_large() && last_append.is_none()));
+    let files = files_in(store, &read_whole).await?;
+
+    let last_append = match last_append {
         Some(last_append) => locate_added_rows(store, table, last_append, &files).await?,
         None => None,
     };
-    Ok(TableAtCut { files, offsets: offsets(store, snapshot).await?, last_append: last })
-}
 
-/// Reads what a root snapshot needs to replace the snapshot at which the history is cut.
-/// If that cannot be read, `at_cut` is `None`, and the history is cut without a root.
-pub async fn root(store: &Store, table: &TableMetadata, cut: ChainCut) -> RootPlan {
-    let state = state_at_cut(store, table, cut).await;
-    if let Err(e) = &state {
-        // Do not fail the commit over history that may never be read. The history begins later, and the next commit tries again.
-        tracing::warn!(
-            "lake: {}: snapshot {} cannot be read, so readers of changes cannot begin there: {e}",
-            table.location,
-            cut.snapshot_id
-        );
-    }
-    RootPlan { cut, at_cut: state.ok() }
+    // A root that cannot be read is replaced by one with new twins.
+    let twins = former_twins(store, table, &large).await.unwrap_or_default();
+    large.retain(|manifest| twins.iter().all(|twin| twin.original != manifest.path));
+    Ok((TableAtCut { files, twins, offsets: offsets(store, snapshot).await?, last_append }, large))
 }

@@ -58,6 +58,9 @@ pub struct TopicConfig {
     pub lake_mode: LakeMode,
     pub lake_commit_interval_ms: i64,
     pub lake_commit_bytes: i64,
+    pub lake_quiet_bytes: u64,
+    /// At least `lake_commit_interval_ms`.
+    pub lake_quiet_interval_ms: i64,
     pub lake_format: Arc<Format>,
     pub lake_layout: LayoutConfig,
     pub lake_retention_ms: i64,
@@ -145,6 +148,9 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         false if is_cold && local_retention_ms >= 0 => local_retention_ms.max(COLD_SEGMENT_MS_MIN),
         false => i64::MAX,
     };
+    // Compaction waits for the table, so commits must keep up with `max.compaction.lag.ms`.
+    let commit_ms_max = if compacts { clean.max_lag_ms.max(LAG_COMMIT_MS_MIN) } else { i64::MAX };
+    let commit_interval_ms = |name: &str| long(name).min(commit_ms_max);
     TopicConfig {
         log: LogConfig {
             segment_bytes: long("segment.bytes").max(1) as u64,
@@ -176,7 +182,10 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         depth: if is_walked { Depth::Full } else { Depth::Header },
         validated: RecordSide::BOTH.map(|side| strategy(side, text)),
         lake_mode: if text("lake.mode") == "off" { LakeMode::Off } else { LakeMode::Copy },
-        lake_commit_interval_ms: commit_interval_ms(long, compacts),
+        lake_commit_interval_ms: commit_interval_ms("lake.commit.interval.ms"),
+        lake_quiet_bytes: long("lake.commit.quiet.bytes").max(0) as u64,
+        lake_quiet_interval_ms: commit_interval_ms("lake.commit.quiet.interval.ms")
+            .max(commit_interval_ms("lake.commit.interval.ms")),
         lake_commit_bytes: long("lake.commit.bytes"),
         lake_format: Arc::new(lake_format(text, compacts)),
         lake_latest: flag("lake.latest").then(|| StateConfig::parse(|name| text(name).into())),
@@ -185,12 +194,6 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         lake_drop_on_delete: text("lake.on.topic.delete") == "drop",
         lake_snapshots: snapshots(long),
     }
-}
-
-/// Compaction waits for the table, so commits must keep up with `max.compaction.lag.ms`.
-fn commit_interval_ms(long: impl Fn(&str) -> i64, compacts: bool) -> i64 {
-    let lag_ms = if compacts { long("max.compaction.lag.ms") } else { i64::MAX };
-    long("lake.commit.interval.ms").min(lag_ms.max(LAG_COMMIT_MS_MIN))
 }
 
 fn clean<'a>(text: impl Fn(&str) -> &'a str) -> CleanConfig {

@@ -18,6 +18,7 @@
 use crate::table::configs::LATEST_KEPT_MS;
 use crate::table::lake::Lake;
 use crate::table::machine::exclusion::TableWork;
+use crate::table::machine::upkeep::SweepDepth;
 use crate::table::marks::TableMarks;
 use crate::table::names::name_of;
 use crate::table::peers::PeerHeldFiles;
@@ -47,8 +48,8 @@ const STALE_MS: u64 = 10_000;
 const STAGING_MS_MIN: i64 = 60_000;
 /// Metadata files of former versions stay for this long, or for `lake.orphan.age.ms` if that is less.
 const FORMER_MS: i64 = 3_600_000;
-/// The memory limit for what sweeps cache, over all tables.
-const SEEN_BYTES: usize = 16 << 20;
+/// The memory limit for what sweeps cache, over all tables. It is enough for all snapshots of a few thousand tables.
+const SEEN_BYTES: usize = 64 << 20;
 
 /// What is sent to another broker, which reads it as a `service::questions::LakeQuestion`.
 #[derive(Serialize)]
@@ -59,22 +60,31 @@ pub(crate) enum SweepMessage {
 /// For a table's location, the URIs of the metadata files that outer catalogs may name. `None` while that is unknown.
 pub type PublishedFiles<'a> = &'a dyn Fn(&str, &SweepAges) -> Option<Vec<String>>;
 
+struct SizedCache {
+    seen: SweepCache,
+    bytes: usize,
+}
+
 /// What earlier sweeps have read, by table location.
 #[derive(Default)]
-pub struct SweepCaches(Mutex<BTreeMap<String, SweepCache>>);
+pub struct SweepCaches(Mutex<BTreeMap<String, SizedCache>>);
 
 impl SweepCaches {
-    /// Takes what was read of a table. If the whole cache is over its limit, it is cleared first.
-    fn take(&self, location: &str) -> SweepCache {
-        let mut all = self.0.lock();
-        if all.values().map(SweepCache::bytes).sum::<usize>() > SEEN_BYTES {
-            all.clear();
-        }
-        all.remove(location).unwrap_or_default()
+    /// Takes what sweeps of this depth have read of a table.
+    fn take(&self, location: &str, depth: SweepDepth) -> SweepCache {
+        let leaves_data_files = depth == SweepDepth::Metadata;
+        let cached = self.0.lock().remove(location).map(|cached| cached.seen);
+        let cached = cached.filter(|seen| seen.leaves_data_files() == leaves_data_files);
+        cached.unwrap_or_else(if leaves_data_files { SweepCache::for_metadata } else { SweepCache::default })
     }
 
+    /// If memory is used up, the other tables keep their caches: they are swept in turn, so evicting them would help none.
     fn put_back(&self, location: &str, seen: SweepCache) {
-        self.0.lock().insert(location.to_string(), seen);
+        let bytes = seen.bytes();
+        let mut all = self.0.lock();
+        if all.values().map(|cached| cached.bytes).sum::<usize>() + bytes <= SEEN_BYTES {
+            all.insert(location.to_string(), SizedCache { seen, bytes });
+        }
     }
 
     /// Forgets tables that no longer exist.
@@ -135,6 +145,7 @@ struct Sweeper<'a> {
     store: &'a Store,
     topic: TopicId,
     ages: SweepAges,
+    depth: SweepDepth,
     stop: &'a StopFlag,
 }
 
@@ -180,7 +191,7 @@ impl Sweeper<'_> {
             return Ok(None);
         }
 
-        let mut seen = self.cache.take(location);
+        let mut seen = self.cache.take(location, self.depth);
         // Only a sole writer gets this guard, which keeps the lake from becoming shared during the sweep.
         let done = match role::alone(self.broker, self.lake).await {
             Some(_alone) => self.sweep_as_sole_writer(location, &mut seen).await,
@@ -193,8 +204,13 @@ impl Sweeper<'_> {
     /// Removes the staging files that were left behind, then lists the table's folder.
     async fn clean_and_list(&self, location: &str, now_ms: i64) -> Result<Vec<ListedObject>, LakeError> {
         let staging_age_ms = self.ages.orphan_ms.max(STAGING_MS_MIN);
-        self.store.sweep_old_staging(location, now_ms.saturating_sub(staging_age_ms)).await?;
-        Ok(self.store.list_all(location).await?)
+        let folder = match self.depth {
+            SweepDepth::Metadata => tiering::layout::metadata_prefix(location),
+            SweepDepth::All => location.to_string(),
+        };
+
+        self.store.sweep_old_staging(&folder, now_ms.saturating_sub(staging_age_ms)).await?;
+        Ok(self.store.list_all(&folder).await?)
     }
 
     /// Those of `files` that are old enough, not `held`, and not used by the table as it is now.
@@ -296,6 +312,7 @@ pub async fn table(
     published: PublishedFiles<'_>,
     topic: TopicId,
     location: &str,
+    depth: SweepDepth,
     stop: &StopFlag,
 ) -> Result<Option<SweepTotals>, LakeError> {
     if !may_sweep(broker, lake, topic) {
@@ -305,7 +322,7 @@ pub async fn table(
     let orphan_ms = broker.config.lake.orphan_age_ms;
     let store = lake.store()?;
     let ages = SweepAges { orphan_ms, former_ms: orphan_ms.min(FORMER_MS) };
-    let mut sweeper = Sweeper { broker, lake, cache, published, store: &store, topic, ages, stop };
+    let mut sweeper = Sweeper { broker, lake, cache, published, store: &store, topic, ages, depth, stop };
     let Some(mut swept) = sweeper.sweep_location(location).await? else { return Ok(None) };
 
     let Some(table) = broker.metadata.image().lake.get(&topic).cloned() else { return Ok(Some(swept)) };

@@ -6,8 +6,7 @@
 //!
 //! Invariants:
 //! - The work runs on the lake's pool, one table at a time.
-//! - A table with an unchanged version and no leftover work is skipped until `lake.orphan.age.ms` has passed, unless it has a
-//!   retention.
+//! - A table with a retention is visited in each pass. All else follows its `UpkeepPace`.
 //! - A failure of one table is counted and stops no other.
 //!
 //! Spawned by `service::start`.
@@ -20,9 +19,10 @@ use crate::service::verify;
 use crate::table::configs::LATEST_KEPT_MS;
 use crate::table::lake::{Lake, on_the_pool};
 use crate::table::machine::exclusion::TableWork;
+use crate::table::machine::upkeep::{SweepDepth, TableSize, UpkeepEnd, UpkeepPace, UpkeepView};
 use crate::table::marks::TableMarks;
 use crate::table::removal::{door, evidence};
-use crate::table::{fill, role, version_hint};
+use crate::table::{fill, record, role, version_hint};
 use lipno_broker::broker::Broker;
 use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
@@ -39,21 +39,19 @@ use tokio::task::JoinHandle;
 /// Files that could not be merged are retried after this long, because an operator may have restored them.
 const UNMERGEABLE_RETRY_MS: i64 = 86_400_000;
 
-/// When a table is due again: at another version, or at `again_ms`, when its recent orphan files are old enough to remove.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct LastVisit {
-    version: u64,
-    again_ms: i64,
+/// What a pass has for its work on one table.
+struct TableVisit {
+    topic: TopicId,
+    table: Arc<LakeTable>,
+    pace: UpkeepPace,
+    unmergeable: BTreeSet<String>,
 }
 
 /// The result of maintaining a table once.
 struct MaintenanceOutcome {
     swept: SweepTotals,
     files: MergeOutcome,
-    /// Nothing failed or is left to do; otherwise the next pass visits the table again.
-    is_done: bool,
-    /// The time until the next object of the live table or the state table is to be deleted.
-    next_delete_ms: Option<i64>,
+    pace: UpkeepPace,
 }
 
 /// Runs until the broker stops; it only waits while this broker does not write the lake.
@@ -67,7 +65,7 @@ pub async fn run(broker: Arc<Broker>, service: Arc<LakeService>) {
     let mut maintenance = Maintenance {
         broker: &broker,
         service: &service,
-        visits: BTreeMap::new(),
+        paces: BTreeMap::new(),
         removals: BTreeMap::new(),
         fillings: BTreeMap::new(),
         unmergeable: BTreeMap::new(),
@@ -96,7 +94,7 @@ struct UnmergeableFiles {
 struct Maintenance<'a> {
     broker: &'a Arc<Broker>,
     service: &'a Arc<LakeService>,
-    visits: BTreeMap<TopicId, LastVisit>,
+    paces: BTreeMap<TopicId, UpkeepPace>,
     /// Dropped tables are removed in tasks of their own, because a table with many objects takes long.
     removals: BTreeMap<TopicId, JoinHandle<()>>,
     /// The tasks that add columns to older files, which takes long in a large table.
@@ -124,7 +122,7 @@ impl Maintenance<'_> {
     }
 
     fn forget_stale(&mut self, image: &Image) {
-        self.visits.retain(|topic, _| image.lake.contains_key(topic) && role::owns(self.broker, *topic));
+        self.paces.retain(|topic, _| image.lake.contains_key(topic) && role::owns(self.broker, *topic));
         let oldest_ms = self.broker.clock.now().mono_ms.saturating_sub(UNMERGEABLE_RETRY_MS);
         self.unmergeable.retain(|_, files| files.since_ms > oldest_ms && !files.paths.is_empty());
 
@@ -151,17 +149,12 @@ impl Maintenance<'_> {
     }
 
     /// Maintains one table if it is due. Breaks if the broker stops.
-    async fn visit(&mut self, topic: TopicId, table: &LakeTable, term: u64) -> ControlFlow<()> {
+    async fn visit(&mut self, topic: TopicId, table: &Arc<LakeTable>, term: u64) -> ControlFlow<()> {
         let broker = self.broker;
         let service = self.service;
         let now_ms = broker.clock.now().mono_ms;
-        let has_retention =
-            broker.topics.by_id(topic).is_some_and(|entry| entry.config.load().lake_retention_ms >= 0);
-        let is_due = has_retention
-            || self
-                .visits
-                .get(&topic)
-                .is_none_or(|last| last.version != table.version || now_ms >= last.again_ms);
+        let pace = self.paces.get(&topic).cloned().unwrap_or_default();
+        let is_due = has_retention(broker, topic) || pace.is_due(now_ms, table.version);
 
         // Even an unchanged table may need filling, because a config may now want columns that it left out before.
         if is_due || fill::is_due(broker, topic, table) {
@@ -177,16 +170,14 @@ impl Maintenance<'_> {
             .unmergeable
             .entry(topic)
             .or_insert_with(|| UnmergeableFiles { since_ms: now_ms, paths: BTreeSet::new() });
-        match maintain_on_pool(broker, service, topic, &table.location, unmergeable.paths.clone()).await {
-            Ok(MaintenanceOutcome { swept, files, is_done, next_delete_ms }) => {
+        let visit = TableVisit { topic, table: table.clone(), pace, unmergeable: unmergeable.paths.clone() };
+        match maintain_on_pool(broker, service, visit).await {
+            Ok(MaintenanceOutcome { swept, files, pace }) => {
                 broker.metrics.lake.merged_and_expired(files.merged, files.expired);
                 count_swept(broker, table, swept);
                 self.has_merges_left |= files.is_unfinished;
                 unmergeable.paths = files.unmergeable;
-
-                let orphan_ms = if is_done { broker.config.lake.orphan_age_ms } else { 0 };
-                let again_ms = now_ms.saturating_add(orphan_ms.min(next_delete_ms.unwrap_or(i64::MAX)));
-                self.visits.insert(topic, LastVisit { version: table.version, again_ms });
+                self.paces.insert(topic, pace);
             }
             Err(Stopped) => return Break(()),
             Err(why) => {
@@ -197,6 +188,10 @@ impl Maintenance<'_> {
         }
         Continue(())
     }
+}
+
+fn has_retention(broker: &Broker, topic: TopicId) -> bool {
+    broker.topics.by_id(topic).is_some_and(|entry| entry.config.load().lake_retention_ms >= 0)
 }
 
 /// Drops the cached state of tables that no longer exist.
@@ -339,70 +334,129 @@ async fn remove_dropped(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId, ta
 async fn maintain_on_pool(
     broker: &Arc<Broker>,
     service: &Arc<LakeService>,
-    topic: TopicId,
-    location: &str,
-    unmergeable: BTreeSet<String>,
+    visit: TableVisit,
 ) -> Result<MaintenanceOutcome, LakeError> {
     let stop = service.shared.pool.stop_flag();
     let job = {
         let broker = broker.clone();
         let service = service.clone();
-        let location = location.to_string();
-        async move || sweep_and_merge(&broker, &service, topic, &location, unmergeable, &stop).await
+        async move || sweep_and_merge(&broker, &service, visit, &stop).await
     };
 
     on_the_pool(&service.shared, job).await
 }
 
-/// Removes a table's orphan files, then merges and expires. The sweep needs every object and snapshot, so it may fail where the
-/// rest does not. Such a failure is counted and leaves `is_done` false.
+/// The size of a table's current version; `None` if that cannot be read, which the work on the table then reports.
+async fn size_of(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<TableSize> {
+    let table = broker.metadata.image().lake.get(&topic)?.clone();
+    let metadata = match lake.versions.get(topic, &table.metadata) {
+        Some(known) => serde_json::from_slice(&known.json()?).ok()?,
+        None => record::metadata(&*lake.store().ok()?, &table).await.ok()?,
+    };
+    Some(TableSize { files: metadata.total("total-data-files"), bytes: metadata.bytes() })
+}
+
+async fn upkeep_view(broker: &Broker, lake: &Lake, topic: TopicId, table: &LakeTable) -> UpkeepView {
+    let now = broker.clock.now();
+    let orphan_age_ms = broker.config.lake.orphan_age_ms;
+    // Tables begin their cycles at different times.
+    let phase_ms = i64::from(crc32c::crc32c(table.location.as_bytes()));
+
+    UpkeepView {
+        now_ms: now.mono_ms,
+        version: table.version,
+        size: size_of(broker, lake, topic).await,
+        orphan_age_ms,
+        orphan_cycle: now.wall_ms.saturating_add(phase_ms) / orphan_age_ms,
+        is_in_bucket: lake.is_in_s3(),
+        has_state_table: table.latest.is_some(),
+    }
+}
+
+/// What a sweep and the removal of old live files have done.
+struct SweepOutcome {
+    /// `None` if the sweep must be repeated.
+    swept: Option<SweepTotals>,
+    /// The time until the next object of the live table or the state table is to be deleted.
+    next_delete_ms: Option<i64>,
+}
+
+/// Removes a table's orphan files and old live files. It needs every object and snapshot, so it may fail where merges do not.
+/// Such a failure is only counted.
+async fn remove_unused(
+    broker: &Broker,
+    service: &LakeService,
+    TableVisit { topic, table, .. }: &TableVisit,
+    depth: SweepDepth,
+    stop: &StopFlag,
+) -> Result<SweepOutcome, LakeError> {
+    let lake = &service.shared;
+    let location = &table.location;
+    let term = role::term(broker);
+
+    // The sweep keeps the versions that outer catalogs, such as Glue, still name.
+    let published = |location: &str, ages: &SweepAges| {
+        publish::files_to_keep(broker, &service.outers, *topic, location, ages)
+    };
+    let swept =
+        match sweep::table(broker, lake, &service.sweeps, &published, *topic, location, depth, stop).await {
+            Ok(swept) => swept,
+            Err(Stopped) => return Err(Stopped),
+            Err(why) => {
+                lake.lost.suspect(*topic);
+                let why = format!("deleting unused files of the table at {location}: {why}");
+                report_failure(broker, lake, *topic, term, &why);
+                None
+            }
+        };
+
+    // Live files show queries the records that are not committed yet. The sweep does not know them.
+    let next_delete_ms =
+        live::expire::delete_old_objects(broker, lake, location).await.unwrap_or_else(|why| {
+            let why = format!("deleting old live files of the table at {location}: {why}");
+            report_failure(broker, lake, *topic, term, &why);
+            Some(0)
+        });
+    // The replaced files of a state table, which has the newest row of each key, are due after a time of their own.
+    let has_latest = broker.metadata.image().lake.get(topic).is_some_and(|table| table.latest.is_some());
+    let next_delete_ms = next_delete_ms.into_iter().chain(has_latest.then_some(LATEST_KEPT_MS)).min();
+    Ok(SweepOutcome { swept, next_delete_ms })
+}
+
+/// Does what is due of this: removes a table's orphan files, mends its version hint, and merges and expires.
 async fn sweep_and_merge(
     broker: &Arc<Broker>,
     service: &Arc<LakeService>,
-    topic: TopicId,
-    location: &str,
-    unmergeable: BTreeSet<String>,
+    visit: TableVisit,
     stop: &StopFlag,
 ) -> Result<MaintenanceOutcome, LakeError> {
     let lake = &service.shared;
     let store = lake.store()?;
-    let term = role::term(broker);
+    let topic = visit.topic;
     // Fails while it is in doubt whether the store has this cluster's lake.
     evidence::check_before_write(broker, lake).await?;
     // The version hint is overwritten below, and may be the only sign that a newer copy of the cluster wrote the table.
     // If one did, this stores a marker that says so.
     door::note_fork(broker, lake, topic).await?;
 
-    // The sweep keeps the versions that outer catalogs, such as Glue, still name.
-    let published = |location: &str, ages: &SweepAges| {
-        publish::files_to_keep(broker, &service.outers, topic, location, ages)
-    };
-    // `None` means that it must be repeated later.
-    let sweep = sweep::table(broker, lake, &service.sweeps, &published, topic, location, stop);
-    let swept = match LakeJob::Sweep.run(sweep).await {
-        Ok(swept) => swept,
-        Err(Stopped) => return Err(Stopped),
-        Err(why) => {
-            lake.lost.suspect(topic);
-            let why = format!("deleting unused files of the table at {location}: {why}");
-            report_failure(broker, lake, topic, term, &why);
-            None
-        }
+    let view = upkeep_view(broker, lake, topic, &visit.table).await;
+    let plan = visit.pace.plan(&view);
+    let SweepOutcome { swept, next_delete_ms } = match plan.sweep {
+        Some(depth) => LakeJob::Sweep.run(remove_unused(broker, service, &visit, depth, stop)).await?,
+        None => SweepOutcome { swept: Some(SweepTotals::default()), next_delete_ms: None },
     };
 
-    let is_hint_current = version_hint::mend(broker, lake, &store, topic).await;
-    let files = merge_and_expire(broker, lake, topic, unmergeable, stop).await?;
+    let is_hint_current = LakeJob::Hint.run(version_hint::mend(broker, lake, &store, topic)).await;
+    let TableVisit { mut pace, unmergeable, .. } = visit;
+    let files = if plan.merges || has_retention(broker, topic) {
+        merge_and_expire(broker, lake, topic, plan.merges, unmergeable, stop).await?
+    } else {
+        MergeOutcome { unmergeable, ..MergeOutcome::default() }
+    };
+
     let is_done = swept.is_some() && is_hint_current && !files.is_unfinished;
-
-    // Live files show queries the records that are not committed yet. The sweep does not know them.
-    let next_delete_ms =
-        live::expire::delete_old_objects(broker, lake, location).await.unwrap_or_else(|why| {
-            let why = format!("deleting old live files of the table at {location}: {why}");
-            report_failure(broker, lake, topic, term, &why);
-            Some(0)
-        });
-    // The replaced files of a state table, which has the newest row of each key, are due after a time of their own.
-    let has_latest = broker.metadata.image().lake.get(&topic).is_some_and(|table| table.latest.is_some());
-    let next_delete_ms = next_delete_ms.into_iter().chain(has_latest.then_some(LATEST_KEPT_MS)).min();
-    Ok(MaintenanceOutcome { swept: swept.unwrap_or_default(), files, is_done, next_delete_ms })
+    let size = if files.merged > 0 { size_of(broker, lake, topic).await } else { view.size };
+    // Merges that have lost to appends leave the size unknown, so that the next pass tries again.
+    pace.ended(&view, plan, UpkeepEnd { is_done, size: size.filter(|_| !files.has_lost), next_delete_ms });
+    Ok(MaintenanceOutcome { swept: swept.unwrap_or_default(), files, pace })
 }

@@ -3,6 +3,7 @@
 //! Invariant: `table` and `jobs` send their own enums, whose variants have the same JSON as those of `LakeQuestion`.
 
 use crate::jobs::publish::agreement;
+use crate::jobs::write::loans::LoanQuestion;
 use crate::jobs::{cold, live, saves, widen};
 use crate::service::sharing;
 use crate::service::state::LakeService;
@@ -54,6 +55,8 @@ pub enum LakeQuestion {
     /// Answered with a `cold::presence::RangePresence` for each range.
     /// It asks how much of each range of offsets the lake has.
     Files(TopicId, Vec<cold::presence::PartitionRange>),
+    /// Answered with the type that the `LoanQuestion` names. It is about the records of quiet partitions.
+    Loan(LoanQuestion),
 }
 
 /// Asks the other writers to commit their remaining records of a topic. Returns the reasons why rows may be missing.
@@ -107,6 +110,7 @@ pub async fn answer(
         LakeQuestion::Files(topic, ranges) => {
             plain(cold::presence::check_here(broker, &service.cold, topic, &ranges).await?)
         }
+        LakeQuestion::Loan(question) => service.loans.answer(question).await,
         LakeQuestion::Fill { topic } => plain(widen::fill_for_peer(broker, &service.widener, topic).await),
         LakeQuestion::Pause { topic, id, is_over } => {
             service.shared.pauses.set(topic, id, is_over, broker.clock.now().mono_ms);
@@ -124,7 +128,7 @@ pub async fn answer(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobs::{publish, sweep};
+    use crate::jobs::{publish, sweep, write};
     use crate::table::pauses::PauseMessage;
 
     fn assert_understood(message: impl Serialize) {
@@ -152,5 +156,6 @@ mod tests {
             "file".into(),
         )));
         assert_understood(cold::presence::PresenceMessage::Files(topic, Vec::new()));
+        assert_understood(write::loans::LoanMessage::Loan(write::loans::LoanQuestion::Lend(vec![topic])));
     }
 }

@@ -125,8 +125,13 @@ pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<JoinHandle
     // `cold` frees disks of records that consumers can get from tables, and checks those tables. `publish` updates Glue
     // and REST catalogs, `lost` finds tables that lack files, `sharing` makes this broker one of the lake's writers,
     // and `latest` keeps the tables with the newest row of each key.
-    let write_task =
-        write::task::run(broker.clone(), lake.clone(), service.write_stop.clone(), fill_older_files);
+    let write_task = write::task::run(
+        broker.clone(),
+        lake.clone(),
+        service.write_stop.clone(),
+        service.loans.clone(),
+        fill_older_files,
+    );
     let mut tasks = vec![
         spawn(LakeJob::Release, cold::release::run(broker.clone(), service.cold.clone())),
         spawn(LakeJob::Check, cold::task::run(broker.clone(), service.cold.clone())),

@@ -8,6 +8,7 @@ use crate::jobs::publish::OuterCatalog;
 use crate::jobs::saves::SaveState;
 use crate::jobs::sweep::SweepCaches;
 use crate::jobs::widen::{self, Widener};
+use crate::jobs::write::loans::LoanDesk;
 use crate::jobs::write::task::WriteStop;
 use crate::service::keys::KeyVendor;
 use crate::table::fill::FillOlderFiles;
@@ -24,6 +25,8 @@ pub struct LakeService {
 
     /// Stops the task that writes new records to the tables.
     pub(super) write_stop: Arc<WriteStop>,
+    /// Passes what other brokers say about quiet partitions on to that task.
+    pub(super) loans: Arc<LoanDesk>,
     /// Adds new columns to older files.
     pub(super) widener: Arc<Widener>,
     pub(super) sweeps: SweepCaches,
@@ -58,6 +61,7 @@ impl LakeService {
 
         Ok(LakeService {
             write_stop: Arc::default(),
+            loans: Arc::default(),
             widener: Arc::new(Widener::new(&shared)),
             sweeps: SweepCaches::default(),
             arranged: ArrangeStatuses::default(),

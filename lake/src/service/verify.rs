@@ -19,6 +19,7 @@ use crate::table::columns;
 use crate::table::job::JobProgress;
 use crate::table::lake::Lake;
 use crate::table::logs::{self, LogReach, SourceLog};
+use crate::table::machine::upkeep::LARGE_TABLE_FILES;
 use crate::table::record::{self, gaps};
 use crate::table::removal::door;
 use lipno_broker::broker::Broker;
@@ -33,6 +34,7 @@ use storage::read::Chunk;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
 use tiering::columns::Format;
 use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::manifest::ManifestFile;
 use tiering::layout::OrderedFileName;
 use tiering::store::Store;
 use tiering::verify::{ArrangedFiles, SharedFiles, VerifyLog, VerifyReport, VerifyScope, verify};
@@ -69,6 +71,16 @@ struct TableView {
 
 /// Lists the files of the table's current version by kind. The data folder is where the proof of arranged files spills.
 async fn load_view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<TableView, LakeError> {
+    load_view_of(broker, store, topic, |_| {}).await
+}
+
+/// Like `load_view`, with only the files of the manifests that `choose` leaves.
+async fn load_view_of(
+    broker: &Broker,
+    store: &Store,
+    topic: &TopicEntry,
+    choose: impl FnOnce(&mut Vec<ManifestFile>),
+) -> Result<TableView, LakeError> {
     let image = broker.metadata.image();
     let table = image
         .lake
@@ -83,7 +95,9 @@ async fn load_view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result
         starts = metadata.starts();
         ledger = record::ledger(&metadata)?;
         if let Some(snapshot) = metadata.current_snapshot() {
-            files = read::live_files(store, snapshot).await?;
+            let mut manifests = read::manifests(store, snapshot).await?;
+            choose(&mut manifests);
+            files = read::files_in(store, &manifests).await?;
         }
     }
     let dead = match &table.dead_letters {
@@ -256,7 +270,18 @@ pub async fn sample(
     is_stopped: impl Fn() -> bool,
 ) -> Result<Option<VerifyReport>, LakeError> {
     let store = lake.store()?;
-    let mut seen = load_view(broker, &store, topic).await?;
+    // The log has the records of the newest files. Arranged ones are judged together, so they are all needed.
+    let is_arranged =
+        broker.metadata.image().lake.get(&topic.id).is_some_and(|table| table.arranged.is_some());
+    let only_newest = |manifests: &mut Vec<ManifestFile>| {
+        let mut files = 0;
+        manifests.retain(|manifest| {
+            files += manifest.live_files();
+            is_arranged || files <= LARGE_TABLE_FILES
+        });
+    };
+    let load = async || load_view_of(broker, &store, topic, only_newest).await;
+    let mut seen = load().await?;
     // Only the partitions with an in-sync replica on this broker are sampled.
     let logs = logs::here(broker, topic);
     let compare = async |view: &TableView| {
@@ -266,7 +291,6 @@ pub async fn sample(
         let scope = ProofScope { files, shared: &shared, first, to: Some(to) };
         prove_partition(&store, view, log, scope, &is_stopped, |_| {}).await.map(Some)
     };
-    let load = async || load_view(broker, &store, topic).await;
     let is_ok = |report: &Option<VerifyReport>| report.as_ref().is_none_or(VerifyReport::is_ok);
     prove_on_stable_version(&mut seen, load, |view| is_current(broker, topic, view), is_ok, compare).await
 }

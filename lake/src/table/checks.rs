@@ -6,15 +6,16 @@
 //!
 //! Invariant: the proof comes before the commit, so no proof races a merge or an election.
 
-use crate::table::files::{data_files, index_of};
+use crate::table::files::{self, index_of};
 use metadata::{ColdTopic, LakeTable};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use tiering::LakeError::{self, Conflict};
 use tiering::cold::{self, ColdFileCache, ColdIndex, ComparedLog, FilePiece, ReadLog};
-use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::manifest::{DataFile, EntryStatus};
 use tiering::layout::ArrangedFileName;
 use tiering::pool::StopFlag;
+use tiering::read;
 use tiering::store::Store;
 use tiering::write::rows::EpochStart;
 
@@ -30,8 +31,8 @@ impl<'a> UncommittedFiles<'a> {
     pub fn new(store: &'a Store, files: &[DataFile]) -> UncommittedFiles<'a> {
         UncommittedFiles {
             store,
-            // No id of `value_rest`, the column that marks files without values, and no earlier index to build on.
-            index: ColdIndex::of(store, files, None, None),
+            // No id of `value_rest`, the column that marks files without values.
+            index: ColdIndex::of(store, files, None),
             files: ColdFileCache::default(),
         }
     }
@@ -67,14 +68,17 @@ pub(crate) async fn replacement(
     added: &[DataFile],
     stop: &StopFlag,
 ) -> Result<(), LakeError> {
-    // This lists only ordered files.
-    let mut before = data_files(store, table).await?;
-    before.retain(|file| removed.contains(&file.path));
-    let ordered_count = removed.iter().filter(|uri| ArrangedFileName::parse(uri).is_none()).count();
-    if before.len() < ordered_count {
+    let mut ordered = removed.clone();
+    ordered.retain(|uri| ArrangedFileName::parse(uri).is_none());
+
+    let manifests = files::manifests(store, table).await?;
+    let mut found = BTreeMap::new();
+    if read::find_files(store, &manifests, &ordered, &mut found).await? > 0 {
         return Err(Conflict("the files to replace are no longer in the table".into()));
     }
 
+    let live = found.into_values().flatten().filter(|entry| entry.status != EntryStatus::Deleted);
+    let before = Vec::from_iter(live.map(|entry| entry.file).filter(|file| ordered.contains(&file.path)));
     let added = Vec::from_iter(added.iter().filter(|file| !file.is_arranged()).cloned());
     cold::check_replacement(store, &before, &added, stop).await
 }
@@ -106,7 +110,7 @@ pub(crate) async fn rows_end(
     cold: &ColdTopic,
     files: &[DataFile],
 ) -> Result<Option<Vec<(i32, i64)>>, LakeError> {
-    let index = index_of(store, table, files, None);
+    let index = index_of(store, table, files);
     let open_files = ColdFileCache::default();
 
     let mut ends = Vec::new();

@@ -7,8 +7,8 @@ use crate::table::{columns, record};
 use metadata::LakeTable;
 use tiering::LakeError;
 use tiering::arrange::plan::FilesByLayout;
-use tiering::cold::ColdIndex;
-use tiering::iceberg::manifest::DataFile;
+use tiering::cold::{ColdIndex, TableIndex};
+use tiering::iceberg::manifest::{DataFile, ManifestFile};
 use tiering::iceberg::schema::id_by_name;
 use tiering::layout::OrderedFileName;
 use tiering::rewrite::compact::NamedFile;
@@ -17,6 +17,13 @@ use tiering::store::Store;
 /// The files of the version that the record names, divided into ordered, arranged, and those of `<table>_log`.
 pub async fn by_kind(store: &Store, table: &LakeTable) -> Result<FilesByLayout, LakeError> {
     Ok(FilesByLayout::of(record::files(store, table).await?, record::log_files(store, table).await?))
+}
+
+/// The manifests of the version that the record names, and those of its `<table>_log`.
+pub(crate) async fn manifests(store: &Store, table: &LakeTable) -> Result<Vec<ManifestFile>, LakeError> {
+    let mut all = record::manifests(store, table).await?;
+    all.extend(record::manifests(store, &table.log().map(record::as_table).unwrap_or_default()).await?);
+    Ok(all)
 }
 
 /// A file's lower or upper bound of a column that every table has, and that is a whole number or a time.
@@ -47,14 +54,22 @@ pub async fn data_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile
     Ok([files.ordered, files.log].concat())
 }
 
-/// The index that finds offsets in these files of a table. It keeps what the index `before` has read of their footers.
-pub fn index_of(
+/// Only files that lack the records' raw values have the column `value_rest`, so an index knows them by it.
+fn rest_id(table: &LakeTable) -> Option<i32> {
+    columns::of_table(table).rest().map(|rest| rest.id)
+}
+
+/// The index that finds offsets in these files of a table.
+pub fn index_of(store: &Store, table: &LakeTable, files: &[DataFile]) -> ColdIndex {
+    ColdIndex::of(store, files, rest_id(table))
+}
+
+/// The index that finds offsets in the version that the record names. It keeps what the index `before` has read.
+pub(crate) async fn open_index(
     store: &Store,
     table: &LakeTable,
-    files: &[DataFile],
-    before: Option<&ColdIndex>,
-) -> ColdIndex {
-    // Only files that lack the records' raw values have the column `value_rest`, so the index knows them by it.
-    let rest_column = columns::of_table(table).rest().map(|rest| rest.id);
-    ColdIndex::of(store, files, rest_column, before)
+    before: Option<&TableIndex>,
+) -> Result<TableIndex, LakeError> {
+    TableIndex::open(store, manifests(store, table).await?, rest_id(table), table.offsets.clone(), before)
+        .await
 }

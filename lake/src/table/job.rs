@@ -123,7 +123,6 @@ impl TableJob<'_> {
             topic: self.topic,
             // The name is needed only for a table's first version.
             name: "".into(),
-            known: None,
             ends: BTreeMap::new(),
             files: change.add.clone(),
             dead: change.dead_add.clone(),

@@ -14,9 +14,11 @@ use crate::table::state::lost::DamagedTables;
 use crate::table::state::pauses::RequestedPauses;
 use crate::table::state::schemas::SchemaCache;
 use crate::table::state::tallies::ColumnTallies;
+use crate::table::state::versions::KnownVersions;
 use lipno_broker::broker::Broker;
 use lipno_broker::config::BrokerConfig;
 use lipno_broker::lake::space;
+use lipno_broker::memory;
 use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +60,21 @@ impl LakeLocation {
     }
 }
 
+/// A conversion takes up to a quarter of this.
+const MEMORY_PER_CONVERSION: usize = 512 << 20;
+
+/// A quarter of the cores, up to four, always convert. The other threads do so only in idle time.
+fn conversion_pool(threads: Option<u32>, cores: usize) -> JobPool {
+    let regular = (cores / 4).clamp(1, 4);
+    // With a CPU quota, idle time counts against the quota too, and using all of it would stop the clients' threads as well.
+    let idle_cores = if memory::has_cpu_quota(cores) { cores / 2 } else { cores };
+    let usual = idle_cores.min(memory::memory_bytes() / MEMORY_PER_CONVERSION).max(regular);
+
+    let threads = threads.unwrap_or(usual as u32);
+    let regular = threads.min(regular as u32);
+    JobPool::new(regular).with_spare_slots(threads - regular)
+}
+
 /// The store of these configs, for a command that runs without a broker. `None` if its folder does not exist.
 pub fn open_store(config: &BrokerConfig) -> Result<Option<Store>, LakeError> {
     match LakeLocation::of(config)? {
@@ -79,6 +96,7 @@ pub struct Lake {
     claimed: parking_lot::Mutex<BTreeSet<String>>,
     pub(crate) held: HeldFiles,
     pub(crate) copies: VersionCopies,
+    pub(crate) versions: KnownVersions,
     /// One lock per table. Maintenance that lost a race against appends takes it for writing, which makes appends wait.
     turns: parking_lot::Mutex<BTreeMap<TopicId, Arc<RwLock<()>>>>,
     /// The counterpart of `turns` between brokers.
@@ -126,11 +144,12 @@ impl Lake {
             claimed: parking_lot::Mutex::default(),
             held: HeldFiles::default(),
             copies: VersionCopies::default(),
+            versions: KnownVersions::default(),
             turns: parking_lot::Mutex::default(),
             pauses: RequestedPauses::default(),
             alone: RwLock::new(()),
             runtime: tokio::runtime::Handle::current(),
-            pool: JobPool::new((cores / 4).clamp(1, 4) as u32),
+            pool: conversion_pool(config.convert_threads, cores),
             tasks: CommitRuntime::default(),
             findings: LakeFindings::default(),
             is_drill: broker.metadata.image().is_drill(),

@@ -80,17 +80,26 @@ impl RangeSummary {
 
 /// A chunk without its bytes: the append times, and each aborted transaction's producer, first offset, marker and last stable
 /// offset.
-type ChunkHead = (Vec<(usize, i64)>, Vec<[i64; 4]>);
+pub(crate) type ChunkHead = (Vec<(usize, i64)>, Vec<[i64; 4]>);
 
 /// The offsets that a replica has after a read, and the read's result. Brokers exchange these tuples as JSON arrays.
 type ChunkAnswer = (LogReach, Result<Option<ChunkHead>, String>);
 
-fn encode_aborted(txn: &AbortedTxn) -> [i64; 4] {
-    [txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable]
+/// A chunk as it is sent to another broker.
+pub(crate) fn parts_of_chunk(chunk: Chunk) -> (ChunkHead, Bytes) {
+    let (bytes, appended, aborted) = chunk.into_parts();
+    let encode = |txn: &AbortedTxn| [txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable];
+    ((appended, aborted.iter().map(encode).collect()), bytes)
 }
 
-fn decode_aborted([producer_id, first_offset, last_offset, last_stable]: [i64; 4]) -> AbortedTxn {
-    AbortedTxn { producer_id, first_offset, last_offset, last_stable }
+pub(crate) fn chunk_of_parts((appended, aborted): ChunkHead, bytes: Bytes) -> Chunk {
+    let decode = |[producer_id, first_offset, last_offset, last_stable]: [i64; 4]| AbortedTxn {
+        producer_id,
+        first_offset,
+        last_offset,
+        last_stable,
+    };
+    Chunk::new(bytes, appended).with_aborted(aborted.into_iter().map(decode).collect())
 }
 
 /// A question about another broker's log. Each variant's comment names the type of its answer.
@@ -248,9 +257,7 @@ impl SourceLog {
         let (reach, head) = answer;
         *remote.reach.lock() = reach;
 
-        let Some((appended, aborted)) = head.map_err(failed)? else { return Ok(None) };
-        let aborted = aborted.into_iter().map(decode_aborted).collect();
-        Ok(Some(Chunk::new(bytes, appended).with_aborted(aborted)))
+        Ok(head.map_err(failed)?.map(|head| chunk_of_parts(head, bytes)))
     }
 }
 
@@ -359,11 +366,8 @@ async fn time_here(replica: &Arc<Replica>, ms: i64) -> Result<(i64, Option<i64>)
 
 /// Reads batches for another broker. Returns a `ChunkAnswer` as JSON, and the bytes.
 fn read_chunk(replica: &Replica, from: i64, to: i64) -> Result<PeerAnswer, AskError> {
-    let (head, bytes) = match sound_chunk_at(replica, from, to).map(|chunk| chunk.map(Chunk::into_parts)) {
-        Ok(Some((bytes, appended, aborted))) => {
-            let aborted = aborted.iter().map(encode_aborted).collect();
-            (Ok(Some((appended, aborted))), bytes)
-        }
+    let (head, bytes) = match sound_chunk_at(replica, from, to).map(|chunk| chunk.map(parts_of_chunk)) {
+        Ok(Some((head, bytes))) => (Ok(Some(head)), bytes),
         Ok(None) => (Ok(None), Bytes::new()),
         Err(e) => (Err(e.to_string()), Bytes::new()),
     };

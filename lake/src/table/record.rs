@@ -10,9 +10,9 @@ use raft::MetadataError;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
 use tiering::Reason;
 use tiering::iceberg::ledger::{self, LayoutLedger};
-use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::manifest::{DataFile, ManifestFile};
 use tiering::iceberg::metadata::TableMetadata;
-use tiering::read::{fetch, live_files};
+use tiering::read::{self, fetch};
 use tiering::store::Store;
 
 /// Dead letters, or `<table>_log`, as a table of their own.
@@ -38,15 +38,20 @@ pub async fn metadata(store: &Store, record: &LakeTable) -> Result<TableMetadata
     Ok(table)
 }
 
-/// The data files of the version that the record names.
-pub async fn files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, LakeError> {
+/// The manifests of the version that the record names.
+pub async fn manifests(store: &Store, table: &LakeTable) -> Result<Vec<ManifestFile>, LakeError> {
     if table.metadata.is_empty() {
         return Ok(Vec::new());
     }
     match metadata(store, table).await?.current_snapshot() {
-        Some(snapshot) => live_files(store, snapshot).await,
+        Some(snapshot) => read::manifests(store, snapshot).await,
         None => Ok(Vec::new()),
     }
+}
+
+/// The data files of the version that the record names.
+pub async fn files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, LakeError> {
+    read::files_in(store, &manifests(store, table).await?).await
 }
 
 /// The data files of a table's `<table>_log`.

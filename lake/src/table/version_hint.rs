@@ -13,9 +13,11 @@
 use crate::table::commit::StoredSideVersion;
 use crate::table::lake::Lake;
 use crate::table::removal::evidence;
+use crate::table::role;
 use lipno_broker::broker::Broker;
 use metadata::LakeTable;
 use protocol::ids::TopicId;
+use std::sync::Arc;
 use tiering::store::Store;
 use tiering::{layout, read};
 
@@ -55,6 +57,24 @@ pub async fn publish(
     {
         mend(broker, lake, store, topic).await;
     }
+}
+
+/// Copies the version that a save has just made fit for outside readers. It reads nothing if this broker has stored that
+/// version and copied an earlier one.
+pub async fn publish_saved(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
+    let table = broker.metadata.image().published_table(topic);
+    let is_alone = |table: &Arc<LakeTable>| !table.dropped && table.beside().next().is_none();
+
+    if let Some(table) = table.filter(is_alone)
+        && lake.copies.is_known_behind(&table.location, table.version).await
+        && let Some(json) = lake.versions.get(topic, &table.metadata).and_then(|known| known.json())
+        && lake.copies.copy(store, &table.location, table.version, json, evidence::recent(broker, lake)).await.is_ok()
+        // The next owner may have copied a later version meanwhile.
+        && role::owns(broker, topic)
+    {
+        return;
+    }
+    mend(broker, lake, store, topic).await;
 }
 
 /// Repairs copies that failed, were interrupted by a kill, or whose hint a slower broker has replaced, because readers without a

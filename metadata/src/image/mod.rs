@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 /// The highest metadata level (version of the rules in `machine::apply`) that this release supports. Single-broker releases have
 /// 0.
-pub const LEVEL: u32 = STATE_LEVEL;
+pub const LEVEL: u32 = QUIET_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
@@ -54,6 +54,9 @@ pub const ARRANGE_LEVEL: u32 = 9;
 pub const REPAIR_LEVEL: u32 = 10;
 /// State tables can have delete files, and follow more envelopes. The first use of either raises the level to this one.
 pub const STATE_LEVEL: u32 = 11;
+/// Metadata files in a bucket can be compressed; the first one raises the level to this one. Once all brokers support it, a
+/// table's owner commits for the quiet partitions of the others.
+pub const QUIET_LEVEL: u32 = 12;
 /// The topic config that says whether a table goes to outer catalogs.
 pub const PUBLISH_CONFIG: &str = "lake.publish";
 /// The default replication factor, if there are enough brokers.

@@ -147,7 +147,7 @@ impl Symptoms {
             let (config, failure) =
                 (topic.config.load(), lake.shared.failures.last(topic.id).filter(|_| ms >= STILL_MS));
             let is_suspended = failure.is_some() && lake.shared.failures.is_suspended(topic.id);
-            let patience_ms = config.lake_commit_interval_ms.saturating_mul(2).saturating_add(TABLE_STILL_MS);
+            let patience_ms = config.lake_quiet_interval_ms.saturating_mul(2).saturating_add(TABLE_STILL_MS);
             if config.lake_format.bad == BadRecords::Suspend && is_suspended {
                 suspended.insert(topic.name.to_string());
             } else if failure.is_some() || ms >= patience_ms {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use metadata::LakeTable;
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{self, Damaged};
+use tiering::iceberg::gzip;
 use tiering::iceberg::manifest::{self, DataFile, EntryStatus};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::layout;
@@ -140,7 +141,7 @@ impl Inventory {
         record: &LakeTable,
     ) -> Result<Option<FoundMetadata>, LakeError> {
         let parse = |bytes: Bytes| {
-            let table: TableMetadata = serde_json::from_slice(&bytes).ok()?;
+            let table: TableMetadata = serde_json::from_slice(&gzip::plain(bytes).ok()?).ok()?;
             let root = table.location.strip_suffix(&record.location)?.strip_suffix('/')?.to_string();
             Some(FoundMetadata { table, root, is_stand_in: false })
         };

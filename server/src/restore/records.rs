@@ -49,7 +49,7 @@ impl TableRecords {
         if takes_unnamed {
             files.extend(stand_ins(store, table));
         }
-        let index = lake::table::files::index_of(store, &version.record, &files, None);
+        let index = lake::table::files::index_of(store, &version.record, &files);
         let entries: Vec<&Arc<ColdFileEntry>> = index
             .entries()
             .filter(|entry| entry.name.is_shared() || is_wanted(entry.name.partition, entry.name.end))

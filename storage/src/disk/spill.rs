@@ -130,6 +130,23 @@ impl Spill {
         Ok(self)
     }
 
+    /// Ends the writing, and gives the bytes as a map, whose pages the kernel can take back when memory is short.
+    pub fn into_mapped(self) -> io::Result<bytes::Bytes> {
+        #[expect(unsafe_code, reason = "mapping a file is unsafe because others may shrink it")]
+        // SAFETY: the file has no name, and is neither written nor emptied while the map owns this value.
+        let map = unsafe { memmap2::Mmap::map(self.file())? };
+
+        // A page that the disk cannot read must be an error now, and not a signal when it is touched.
+        #[cfg(target_os = "linux")]
+        match map.advise(memmap2::Advice::PopulateRead) {
+            // A kernel before 5.14.
+            Err(e) if e.raw_os_error() == Some(libc::EINVAL) => {}
+            populated => populated?,
+        }
+        self.check()?;
+        Ok(bytes::Bytes::from_owner(MappedSpill { map, _spill: self }))
+    }
+
     /// A duplicate of it must not be read after this value was dropped, because the file is emptied then.
     pub fn file(&self) -> &File {
         &self.shared.file
@@ -147,6 +164,18 @@ impl Spill {
         if self.tasks.as_ref().is_some_and(|tasks| tasks.try_send(task(self.shared.clone())).is_err()) {
             tracing::debug!("a temporary file is left to the kernel, because others wait already");
         }
+    }
+}
+
+/// The map is the first field, so that it ends before the file is emptied.
+struct MappedSpill {
+    map: memmap2::Mmap,
+    _spill: Spill,
+}
+
+impl AsRef<[u8]> for MappedSpill {
+    fn as_ref(&self) -> &[u8] {
+        &self.map
     }
 }
 

@@ -83,7 +83,7 @@ impl Table {
     }
 
     fn index(&self) -> ColdIndex {
-        ColdIndex::of(&self.place.store, &self.done.data, None, None)
+        ColdIndex::of(&self.place.store, &self.done.data, None)
     }
 
     /// Windows of about `bytes`, from an offset to the end of the last file.

@@ -53,6 +53,7 @@ pub async fn read(
 }
 
 /// What a search by time needs of a record.
+#[derive(Clone, Copy, Debug)]
 pub struct RecordTime {
     pub offset: i64,
     pub timestamp: i64,

@@ -6,6 +6,7 @@
 //! - If the file has checksums, no byte is parsed before its checksum was found right.
 //! - Memory is bounded by the bytes that the caller asks for, plus a page of each column.
 
+use super::blocks::BlockCache;
 use super::index::ColdFileEntry;
 use super::rows::RowSums;
 use super::seal::{self, PageChecksums};
@@ -44,6 +45,8 @@ pub(super) const ROW_BYTES_MIN: usize = 16;
 const ROW_OVERHEAD_BYTES: usize = 64;
 /// A shared file with up to this many bytes of records is decoded once for all of its partitions.
 const SMALL_BYTES: usize = 4 << 20;
+/// The same if its blocks are cached. Larger decoded files would push each other out, and be fetched again and again.
+const SMALL_BYTES_WITH_BLOCKS: usize = 256 << 10;
 
 /// The columns that are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,6 +91,9 @@ pub struct ColdFile {
     spans: Vec<PartitionSpan>,
     /// All records of a small shared file.
     decoded: OnceLock<RecordBatch>,
+    /// All bytes of a file in a bucket, if the request for its footer has brought them.
+    whole: Option<Bytes>,
+    blocks: Option<Arc<BlockCache>>,
 }
 
 /// The bytes of a file from `start` on. `known` is an end of the file that was read before.
@@ -106,13 +112,13 @@ async fn read_tail(
     }
 }
 
-/// Reads a file's footer with its page indexes, and its checksums if it has any.
+/// Reads a file's footer with its page indexes, and its checksums if it has any. `end` is the last bytes of the file.
 async fn read_footer(
     store: &Store,
     entry: &ColdFileEntry,
+    end: Bytes,
 ) -> Result<(ParquetMetaData, Option<PageChecksums>), LakeError> {
     let damaged = || entry.damaged("its footer is damaged");
-    let end = read_tail(store, entry, Bytes::new(), entry.bytes.saturating_sub(TAIL_BYTES_USUAL)).await?;
     let footer_len = seal::footer_len(&end).ok_or_else(damaged)?;
     let footer_start = entry.bytes.checked_sub(footer_len).ok_or_else(damaged)?;
     let mut tail = read_tail(store, entry, end.clone(), footer_start).await?;
@@ -176,13 +182,30 @@ fn limit_memory(
 impl ColdFile {
     /// Reads a file's footer. A file without checksums opens, too: see `is_sealed`.
     pub async fn open(store: &Store, entry: &ColdFileEntry) -> Result<ColdFile, LakeError> {
-        let (footer, checksums) = read_footer(store, entry).await?;
+        let end = read_tail(store, entry, Bytes::new(), entry.bytes.saturating_sub(TAIL_BYTES_USUAL)).await?;
+        // A copy, because the response may be a slice of a connection's large buffer.
+        let whole =
+            (end.len() as u64 == entry.bytes && !store.is_folder()).then(|| Bytes::copy_from_slice(&end));
+        let (footer, checksums) = read_footer(store, entry, end).await?;
         let spans = shared::spans_of_footer(&footer)
             .ok_or_else(|| entry.damaged("it does not say which offsets it has"))?;
 
         let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
         let arrow = ArrowReaderMetadata::try_new(Arc::new(footer), options).map_err(|e| entry.damaged(e))?;
-        Ok(ColdFile { entry: entry.clone(), checksums, arrow, spans, decoded: OnceLock::new() })
+        Ok(ColdFile {
+            entry: entry.clone(),
+            checksums,
+            arrow,
+            spans,
+            decoded: OnceLock::new(),
+            whole,
+            blocks: None,
+        })
+    }
+
+    /// Has the file's blocks kept in this cache, if it has checksums.
+    pub(super) fn with_blocks(self, blocks: Option<Arc<BlockCache>>) -> ColdFile {
+        ColdFile { blocks: blocks.filter(|_| self.checksums.is_some() && self.whole.is_none()), ..self }
     }
 
     pub(super) fn footer(&self) -> &ParquetMetaData {
@@ -230,11 +253,26 @@ impl ColdFile {
         }
 
         let start = range.start;
-        let bytes = self.entry.fetch(store, range).await?;
+        let bytes = match &self.blocks {
+            Some(blocks) => {
+                blocks.read(&self.entry.path, range, |range| self.fetch_blocks(store, range)).await?
+            }
+            None => self.fetch_blocks(store, range).await?,
+        };
+        Ok(FetchedBytes { start, bytes })
+    }
+
+    async fn fetch_blocks(&self, store: &Store, range: Range<u64>) -> Result<Bytes, LakeError> {
+        let start = range.start;
+        let bytes = match &self.whole {
+            Some(whole) => whole.slice(start as usize..range.end as usize),
+            None => self.entry.fetch(store, range).await?,
+        };
+
         if let Some(checksums) = &self.checksums {
             checksums.check(start, &bytes).map_err(|at| self.wrong_checksum(at))?;
         }
-        Ok(FetchedBytes { start, bytes })
+        Ok(bytes)
     }
 
     /// Checks about `STEP_BYTES` from `start` on against their checksums. Returns where to go on, or `None` at the end.
@@ -405,7 +443,8 @@ impl ColdFile {
         let rows = self.footer().file_metadata().num_rows().max(0) as usize;
         let page_bytes = self.plain_bytes(0, &self.leaves(Projection::Records));
         let bytes = page_bytes.saturating_add(rows.saturating_mul(ROW_OVERHEAD_BYTES));
-        (bytes <= SMALL_BYTES).then_some(bytes)
+        let bytes_max = if self.blocks.is_some() { SMALL_BYTES_WITH_BLOCKS } else { SMALL_BYTES };
+        (bytes <= bytes_max).then_some(bytes)
     }
 
     /// Reads the first of `rows`: at least one, and about `bytes` of them.
@@ -466,5 +505,6 @@ impl ColdFile {
         self.footer().memory_size()
             + self.spans.len() * size_of::<PartitionSpan>()
             + self.small_bytes().unwrap_or(0)
+            + self.whole.as_ref().map_or(0, Bytes::len)
     }
 }

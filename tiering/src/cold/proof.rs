@@ -21,6 +21,7 @@ use crate::write::convert::{ChunkBatch, batches};
 use crate::write::rows::EpochStart;
 use crate::write::shared::{PartitionSpan, coalesce_spans};
 use bytes::{Buf, Bytes};
+use futures::{StreamExt, TryStreamExt, stream};
 use protocol::records::batch::wrap_sequence;
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::{BatchHeader, Codec, HEADER_LEN, Record, RecordIter};
@@ -29,6 +30,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use storage::LogError;
 use storage::read::Chunk;
+
+const FOOTERS_AT_ONCE: usize = 16;
 
 /// Gives whole batches of a log from an offset on.
 pub type ReadLog<'a> = &'a dyn Fn(i64) -> Result<Option<Chunk>, LogError>;
@@ -392,16 +395,17 @@ pub async fn check_replacement(
 ) -> Result<(), LakeError> {
     let mut old_sums = RowSums::default();
     let mut old_spans = Vec::new();
-    for file in before {
-        let entry = entry_of(store, file)?;
-        let file = ColdFile::open(store, &entry).await?;
+    let entries = before.iter().map(|file| entry_of(store, file)).collect::<Result<Vec<_>, _>>()?;
+    let opens = Vec::from_iter(entries.iter().map(|entry| ColdFile::open(store, entry)));
+    let mut opened = stream::iter(opens).buffered(FOOTERS_AT_ONCE);
+    while let Some(file) = opened.try_next().await? {
         // The sums in a footer are trusted only if a checksum protects them.
         if file.has_checksums()
             && let Some(sums) = file.sums()
         {
             old_sums.join(&sums);
         } else {
-            let (_, sums) = read_back(store, &entry, stop).await?;
+            let (_, sums) = read_back(store, &file.entry, stop).await?;
             old_sums.join(&sums);
         }
         old_spans.extend_from_slice(file.spans());

@@ -21,7 +21,7 @@ use std::ops::Range;
 
 pub const KEY: &str = "lipno.checksums";
 const TAG: &str = "crc32c-64k:";
-const BLOCK: u64 = 64 << 10;
+pub(super) const BLOCK: u64 = 64 << 10;
 const NO_CRC: &[u8] = b"00000000";
 const CRC_DIGITS: usize = 8;
 const POSITION_DIGITS: usize = 16;
@@ -45,7 +45,7 @@ pub fn finish(
     let mut parts = Vec::new();
     let mut tail = Vec::new();
     let mut page_bytes_left = pages_end;
-    for mut part in std::mem::take(file.inner_mut()).into_parts() {
+    for mut part in std::mem::take(file.inner_mut()).into_parts()? {
         let after_pages = part.split_off(part.len().min(page_bytes_left));
         tail.extend_from_slice(&after_pages);
         page_bytes_left -= part.len();

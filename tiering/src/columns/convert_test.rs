@@ -555,7 +555,17 @@ fn a_merged_file_says_what_was_dropped_and_files_of_two_sorts_stay_apart() {
     let merge = |inputs: &[_]| {
         let random = NEXT.fetch_add(1, Relaxed);
         let topic = TopicId(Uuid([7; 16]));
-        place.rt.block_on(merge(&place.store, topic, "ns/t", inputs, &columns, random, &attempts, &stop))
+        place.rt.block_on(merge(
+            &place.store,
+            topic,
+            "ns/t",
+            inputs,
+            &columns,
+            random,
+            None,
+            &attempts,
+            &stop,
+        ))
     };
     let both = merge(&[x.clone(), y]).unwrap();
     let file = std::fs::File::open(place.dir.path().join(place.store.path_of(&both.path).unwrap())).unwrap();
@@ -591,8 +601,17 @@ fn text_that_looks_like_a_number_stays_text_in_a_merged_file() {
     let all = format.marked(&(&place.columns).columns().columns);
     let topic = TopicId(Uuid([7; 16]));
     let random = NEXT.fetch_add(1, Relaxed);
-    let merged =
-        crate::rewrite::compact::merge(&place.store, topic, "ns/t", &inputs, &all, random, &attempts, &stop);
+    let merged = crate::rewrite::compact::merge(
+        &place.store,
+        topic,
+        "ns/t",
+        &inputs,
+        &all,
+        random,
+        None,
+        &attempts,
+        &stop,
+    );
     let merged = place.rt.block_on(merged).unwrap();
     let lacking = all.lacking(|id| merged.value_counts.contains_key(&id)).into_iter().cloned().collect();
     let wanted = crate::rewrite::fill::FillTarget { table: &all, lacking, format: &format, registry: None };

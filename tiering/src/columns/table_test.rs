@@ -268,8 +268,9 @@ impl Table {
         let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         let random = NEXT.fetch_add(1, Relaxed);
-        let merged =
-            crate::rewrite::compact::merge(store, topic, "ns/t", &inputs, &all, random, &attempts, &stop);
+        let merged = crate::rewrite::compact::merge(
+            store, topic, "ns/t", &inputs, &all, random, None, &attempts, &stop,
+        );
         let file = self.place.rt.block_on(merged).unwrap();
         let values = values.concat();
 

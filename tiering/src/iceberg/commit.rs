@@ -8,6 +8,7 @@
 //! - Every object has a name that no other attempt uses.
 //! - A commit's new files are in manifests of their own.
 //! - Once there are `MERGE_AT` small manifests they are merged, so that a query planner opens few.
+//! - Merged entries are in the order of their days, so that a full manifest has few days.
 //!
 //! Called by the committer of the crate `lake`, which stores the objects and proposes the result.
 
@@ -28,6 +29,8 @@ pub const MERGE_AT: usize = 32;
 const MANIFEST_BYTES_FULL: i64 = 8 << 20;
 /// Limit on the uncompressed entries of one manifest, far below what readers refuse.
 const ENTRIES_BYTES_MAX: usize = 8 << 20;
+/// A smaller metadata file stays plain: it fits into a few packets, and people can read it.
+const PLAIN_METADATA_BYTES_MAX: usize = 64 << 10;
 
 /// The version of a table that a commit builds on.
 #[derive(Clone, Debug, PartialEq)]
@@ -73,6 +76,16 @@ pub struct CommitInput {
     pub layout: Option<TableLayout>,
     /// The root to add, if a first build of this commit has asked for a cut.
     pub root: Option<RootPlan>,
+    /// A large metadata file gets the name of one in gzip.
+    pub may_compress: bool,
+}
+
+impl CommitInput {
+    /// The URI of an object of this table.
+    pub(super) fn uri(&self, path: &str) -> String {
+        let within_table = path.strip_prefix(&self.location).unwrap_or(path);
+        format!("{}{within_table}", self.location_uri)
+    }
 }
 
 /// An object to store.
@@ -88,7 +101,7 @@ pub struct MetadataObject {
 pub struct PreparedCommit {
     /// The manifests and manifest lists in the order in which they must be stored: each names only those before it.
     pub objects: Vec<MetadataObject>,
-    /// The metadata file, to be stored after `objects`.
+    /// The metadata file, to be stored after `objects`. Its bytes are plain, also if its name asks for gzip.
     pub metadata: MetadataObject,
     /// The table after the commit.
     pub next: CommitBase,
@@ -137,6 +150,8 @@ fn merged_entries(base: &CommitBase, addition: &CommitInput) -> Vec<ManifestEntr
             merged.push(carry_over(entry.clone(), manifest, addition));
         }
     }
+
+    merged.sort_by_key(|entry| entry.file.day);
     merged
 }
 
@@ -167,19 +182,13 @@ pub(super) struct CommitBuilder<'a> {
 }
 
 impl CommitBuilder<'_> {
-    /// The URI of an object of this table.
-    fn uri(&self, path: &str) -> String {
-        let within_table = path.strip_prefix(&self.addition.location).unwrap_or(path);
-        format!("{}{within_table}", self.addition.location_uri)
-    }
-
     pub(super) fn next_sync_marker(&self) -> [u8; 16] {
         sync_marker(&self.addition.uuid, self.objects.len())
     }
 
     /// Adds an object and returns its URI.
     pub(super) fn add_object(&mut self, path: String, bytes: Vec<u8>) -> String {
-        let uri = self.uri(&path);
+        let uri = self.addition.uri(&path);
         self.objects.push(MetadataObject { path, bytes: bytes.into() });
         uri
     }
@@ -301,11 +310,13 @@ pub fn append(base: &CommitBase, addition: &CommitInput) -> Result<PreparedCommi
     // Sets the default partition spec and sort order, adds the new files' specs, and drops unused ones.
     table.update_layout(addition.layout.as_ref(), &addition.files, &manifests)?;
 
-    let path = layout::metadata_file(&addition.location, addition.version, &addition.uuid);
     // This may trim `table` to fit the size limit of a metadata file. It also tells whether a cut is due.
     let (bytes, due_cut) = table.to_bytes_within(&addition.retention)?;
+    let is_compressed = addition.may_compress && bytes.len() > PLAIN_METADATA_BYTES_MAX;
+    let name = if is_compressed { layout::gzip_metadata_file } else { layout::metadata_file };
+    let path = name(&addition.location, addition.version, &addition.uuid);
     Ok(PreparedCommit {
-        next: CommitBase { table, metadata_uri: Some(builder.uri(&path)), manifests },
+        next: CommitBase { table, metadata_uri: Some(addition.uri(&path)), manifests },
         objects: builder.objects,
         metadata: MetadataObject { path, bytes: bytes.into() },
         // A commit cuts the chain at most once.

@@ -22,6 +22,7 @@ use crate::layout::ArrangedFileName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
 
 /// The `day` of a file in a table without partitions.
@@ -454,7 +455,31 @@ pub fn read(bytes: &[u8]) -> Result<Vec<ManifestEntry>, AvroError> {
     (0..file.count).map(|_| read_entry(&mut decoder, &partitioning)).collect()
 }
 
+/// A manifest with so many files is large: it is read only if one of them is needed.
+const LARGE_FILES: i64 = 2_000;
+
 impl ManifestFile {
+    /// The files that it lists and has not deleted.
+    pub fn live_files(&self) -> i64 {
+        i64::from(self.added_files) + i64::from(self.existing_files)
+    }
+
+    pub fn is_large(&self) -> bool {
+        self.content == FileContent::Data && self.live_files() >= LARGE_FILES
+    }
+
+    /// The first and the last append day of its files; `None` unless they are partitioned by that.
+    pub fn days(&self) -> Option<RangeInclusive<i32>> {
+        let summary = self.summaries.first().filter(|_| self.spec_id == schema::SPEC_ID)?;
+        let day = |bound: &Option<Vec<u8>>| Some(i32::from_le_bytes(*bound.as_ref()?.first_chunk()?));
+        Some(day(&summary.lower)?..=day(&summary.upper)?)
+    }
+
+    /// False only if it has no file of these append days.
+    pub fn may_have_days(&self, days: &RangeInclusive<i32>) -> bool {
+        self.days().is_none_or(|own| own.start() <= days.end() && days.start() <= own.end())
+    }
+
     /// What a manifest list says of a manifest with these entries.
     pub fn from_entries(
         path: String,

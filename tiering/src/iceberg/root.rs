@@ -18,6 +18,7 @@ use super::commit::{CommitBase, CommitBuilder};
 use super::expire::{ChainCut, ChainStart};
 use super::manifest::{self, DataFile, ManifestEntry, ManifestFile};
 use super::metadata::{DELETE_FILES, OFFSETS, POSITION_DELETES, ROOT, STARTS, Snapshot};
+use super::twins::{self, Twin};
 use crate::layout;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +33,10 @@ pub struct RootPlan {
 /// The table's state in the snapshot that a root stands in for.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TableAtCut {
+    /// The files that no twin has.
     pub files: Vec<DataFile>,
+    /// Manifests that are stored already, and add the files of the snapshot's large ones.
+    pub twins: Vec<Twin>,
     /// The offset keys in the header of that snapshot's manifest list.
     pub offsets: BTreeMap<String, String>,
     /// `None` if the rows of the last append before the cut have been merged with other rows since.
@@ -102,15 +106,17 @@ fn find_child<'a>(
     may_stay_in_chain(base, cut_snapshot, snapshot).then_some(RootChild { snapshot, content })
 }
 
-/// The summary of a root that adds `files` and stands in for the snapshot `replaced_id`.
-fn root_summary(files: &[&DataFile], replaced_id: i64) -> BTreeMap<String, String> {
+/// The summary of a root that adds `files` and those of `twins`, and stands in for the snapshot `replaced_id`.
+fn root_summary(files: &[&DataFile], twins: &[Twin], replaced_id: i64) -> BTreeMap<String, String> {
     let (data, deletes): (Vec<&DataFile>, Vec<&DataFile>) = files.iter().partition(|file| file.is_data());
-    let rows = |files: &[&DataFile]| files.iter().map(|file| file.rows).sum::<i64>().to_string();
+    let rows = |files: &[&DataFile]| files.iter().map(|file| file.rows).sum::<i64>();
+    let data_files = data.len() as i64 + twins.iter().map(|twin| twin.manifest.live_files()).sum::<i64>();
+    let data_rows = rows(&data) + twins.iter().map(|twin| twin.manifest.added_rows).sum::<i64>();
     let mut summary = BTreeMap::from([
         ("operation".into(), "append".into()),
-        ("added-data-files".into(), data.len().to_string()),
-        ("added-records".into(), rows(&data)),
-        ("total-records".into(), rows(&data)),
+        ("added-data-files".into(), data_files.to_string()),
+        ("added-records".into(), data_rows.to_string()),
+        ("total-records".into(), data_rows.to_string()),
         (ROOT.into(), replaced_id.to_string()),
     ]);
 
@@ -118,7 +124,7 @@ fn root_summary(files: &[&DataFile], replaced_id: i64) -> BTreeMap<String, Strin
         // An incremental reader applies no deletes to an append.
         summary.insert("operation".into(), "overwrite".into());
         summary.insert(DELETE_FILES.into(), deletes.len().to_string());
-        summary.insert(POSITION_DELETES.into(), rows(&deletes));
+        summary.insert(POSITION_DELETES.into(), rows(&deletes).to_string());
     }
     summary
 }
@@ -177,12 +183,21 @@ impl CommitBuilder<'_> {
             timestamp_ms: same_rows.unwrap_or(template).timestamp_ms,
             snapshot_id: root_snapshot_id(&self.addition.uuid),
             parent_snapshot_id: None,
-            summary: root_summary(&files, plan.cut.snapshot_id),
+            summary: root_summary(&files, &at_cut.twins, plan.cut.snapshot_id),
             ..template.clone()
         };
 
-        let manifests = self.add_manifests_of(&root, files);
-        root.manifest_list = self.add_list_of(&root, &manifests, offsets);
+        let mut manifests = self.add_manifests_of(&root, files);
+        manifests.extend(at_cut.twins.iter().map(|twin| ManifestFile {
+            added_snapshot_id: root.snapshot_id,
+            sequence_number: root.sequence_number,
+            min_sequence_number: root.sequence_number,
+            ..twin.manifest.clone()
+        }));
+
+        let mut header = offsets.clone();
+        header.extend(twins::header_pair(&at_cut.twins));
+        root.manifest_list = self.add_list_of(&root, &manifests, &header);
         let child = child.map(|child| self.relist_child(child, root.snapshot_id, base));
         Some(ChainStart { root, child })
     }

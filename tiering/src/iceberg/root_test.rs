@@ -117,7 +117,10 @@ impl Table {
             assert_eq!(offsets[OFFSETS], format!("0:{}", cut.snapshot_id));
             let files = self.live(old);
             let last = cut.last_append_id.and_then(|id| self.last(id, &files));
-            a.root = Some(RootPlan { cut, at_cut: Some(TableAtCut { files, offsets, last_append: last }) });
+            a.root = Some(RootPlan {
+                cut,
+                at_cut: Some(TableAtCut { files, twins: Vec::new(), offsets, last_append: last }),
+            });
             built = append(&self.base, &a).unwrap();
             self.roots += 1;
         }

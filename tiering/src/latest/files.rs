@@ -236,6 +236,6 @@ impl StateFileWriter {
     /// Returns the file's bytes and its footer.
     pub fn finish(mut self) -> Result<(Vec<Bytes>, ParquetMetaData), ParquetError> {
         let footer = self.parquet.finish()?;
-        Ok((std::mem::take(self.parquet.inner_mut()).into_parts(), footer))
+        Ok((std::mem::take(self.parquet.inner_mut()).into_parts()?, footer))
     }
 }

@@ -9,8 +9,8 @@
 //!
 //! Called by `sweep`.
 
-use crate::iceberg::manifest;
 use crate::iceberg::metadata::{MetadataLog, Snapshot, TableMetadata};
+use crate::iceberg::{gzip, manifest};
 use crate::layout;
 use crate::read::METADATA_BYTES_MAX;
 use crate::store::{Store, StoreError};
@@ -39,14 +39,14 @@ pub(super) struct KeptVersions {
     snapshots: BTreeMap<String, Option<KeptSnapshot>>,
 }
 
-/// Reads an object; `None` if it is missing, too large to be ours, or outside of the lake.
+/// Reads an object; `None` if it is missing, damaged in its compression, too large to be ours, or outside of the lake.
 async fn read_if_ours(store: &Store, uri: &str) -> Result<Option<bytes::Bytes>, StoreError> {
     let Some(path) = store.path_of(uri).filter(|path| object_store::path::Path::parse(path).is_ok()) else {
         return Ok(None);
     };
     match store.get(&path, METADATA_BYTES_MAX).await {
         Err(StoreError::TooLarge { .. }) => Ok(None),
-        found => found,
+        found => Ok(found?.and_then(|stored| gzip::plain(stored).ok())),
     }
 }
 

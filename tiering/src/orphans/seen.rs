@@ -47,6 +47,8 @@ pub struct SweepCache {
     manifests: BTreeMap<u64, CachedManifest>,
     /// The older versions that must stay because a catalog such as Glue still names them.
     kept: KeptVersions,
+    /// No manifest is read, so it is unknown which data files are needed.
+    leaves_data_files: bool,
 }
 
 /// Everything that a version of a table refers to.
@@ -66,6 +68,15 @@ impl ReferencedObjects<'_> {
 }
 
 impl SweepCache {
+    /// For sweeps that remove only metadata files, manifest lists and manifests.
+    pub fn for_metadata() -> SweepCache {
+        SweepCache { leaves_data_files: true, ..SweepCache::default() }
+    }
+
+    pub fn leaves_data_files(&self) -> bool {
+        self.leaves_data_files
+    }
+
     /// About how many bytes of memory the cache takes.
     pub fn bytes(&self) -> usize {
         let manifests = self.manifests.values().map(|manifest| 64 + manifest.files.len() * 8);
@@ -91,8 +102,9 @@ impl SweepCache {
         stop: &StopFlag,
     ) -> Result<ReferencedObjects<'a>, SweepError> {
         if self.table_uuid != table.table_uuid {
-            let kept = std::mem::take(&mut self.kept);
-            *self = SweepCache { table_uuid: table.table_uuid.clone(), kept, ..SweepCache::default() };
+            self.table_uuid.clone_from(&table.table_uuid);
+            self.lists.clear();
+            self.manifests.clear();
         }
         self.read_new_snapshots(store, &table.snapshots, stop).await?;
         self.retain_snapshots(&table.snapshots);
@@ -154,6 +166,10 @@ impl SweepCache {
             if let Some(known) = self.manifests.get_mut(&hash(&uri)) {
                 known.first_sequence = known.first_sequence.min(sequence);
                 known.last_sequence = known.last_sequence.max(sequence);
+            } else if self.leaves_data_files {
+                let files = Box::default();
+                let unread = CachedManifest { first_sequence: sequence, last_sequence: sequence, files };
+                self.manifests.insert(hash(&uri), unread);
             } else {
                 unread.push(uri);
             }

@@ -16,6 +16,7 @@
 //!
 //! Called by table maintenance on a thread of the pool.
 
+use crate::iceberg::gzip;
 use crate::iceberg::metadata::TableMetadata;
 use crate::latest::StateCheckpoint;
 use crate::layout::{self, ArrangedFileName, OrderedFileName};
@@ -85,7 +86,8 @@ pub fn is_removable(object: &ListedObject, now_ms: i64, ages: &SweepAges, curren
 pub(crate) async fn read(store: &Store, uri: &str) -> Result<bytes::Bytes, SweepError> {
     let unreadable = |why: &str| SweepError::Unreadable(uri.to_string(), why.into());
     let path = store.path_of(uri).ok_or_else(|| unreadable("is not below the lake"))?;
-    store.get(&path, OBJECT_BYTES_MAX).await?.ok_or_else(|| unreadable("is missing"))
+    let stored = store.get(&path, OBJECT_BYTES_MAX).await?.ok_or_else(|| unreadable("is missing"))?;
+    gzip::plain(stored).map_err(|e| SweepError::Unreadable(uri.to_string(), e.into()))
 }
 
 /// The `candidates` that are old enough, not held, and not needed by the version `current`. The caller must list them first,
@@ -103,6 +105,9 @@ pub async fn unused_objects(
     // `None`: the table is no longer at this location, or it is unknown what outer catalogs name.
     let Some(NeededVersions { version, metadata, kept }) = current else { return Ok(Vec::new()) };
     candidates.retain(|object| is_removable(object, now_ms, ages, version));
+    if cache.leaves_data_files() {
+        candidates.retain(|object| !object.path.ends_with(".parquet"));
+    }
     if candidates.is_empty() {
         return Ok(candidates);
     }

@@ -7,6 +7,7 @@
 //!
 //! Invariants:
 //! - At most `size` conversions and one maintenance job run at once, so a merge that takes minutes delays no new rows.
+//! - Further conversions run in *spare* slots. These get only idle time, and none is given out for a while once that is short.
 //! - Each job has its own thread, which ends with it, so an idle broker has none.
 //! - `stop` returns soon, once no job runs. A job that waits for an unresponsive store is cancelled, which is no worse than a
 //!   crash.
@@ -55,6 +56,17 @@ struct JobState {
     starvation: Mutex<StarvationDetector>,
     is_starved: AtomicBool,
     is_awaited: AtomicBool,
+    is_spare: bool,
+}
+
+impl JobState {
+    fn record(&self, share: &Mutex<CpuShare>, priority: ThreadPriority, ran_ms: u64, waited_ms: u64) {
+        if self.is_spare {
+            share.lock().record_spare_job(ran_ms, waited_ms);
+        } else {
+            share.lock().record_job(priority, ran_ms, waited_ms);
+        }
+    }
 }
 
 impl StopFlag {
@@ -66,6 +78,13 @@ impl StopFlag {
     pub fn set(&self) {
         self.signal.is_set.store(true, Ordering::Release);
         self.signal.waiters.notify_waiters();
+    }
+
+    /// Stops only the job whose flag this is. See `JobPool::stop_flag_of`.
+    pub fn stop_job(&self) {
+        if let Some(job) = &self.job {
+            job.is_starved.store(true, Ordering::Release);
+        }
     }
 
     /// Returns when the flag is set.
@@ -85,6 +104,8 @@ pub struct JobPool {
     conversion_slots: Arc<Semaphore>,
     /// How many conversion slots there are, free or taken.
     size: u32,
+    spare_slots: Arc<Semaphore>,
+    spare_size: u32,
     /// The single slot for maintenance.
     maintenance: Arc<Semaphore>,
     stop: StopFlag,
@@ -167,12 +188,19 @@ impl JobPool {
         JobPool {
             conversion_slots: slots(size),
             size,
+            spare_slots: slots(0),
+            spare_size: 0,
             maintenance: slots(1),
             stop: StopFlag::default(),
             share: Arc::default(),
             priority_min: ThreadPriority::Idle,
             watched_jobs: Mutex::default(),
         }
+    }
+
+    /// The same pool with so many spare slots.
+    pub fn with_spare_slots(self, spare_size: u32) -> JobPool {
+        JobPool { spare_slots: Arc::new(Semaphore::new(spare_size as usize)), spare_size, ..self }
     }
 
     /// A pool for one job at a time that shares this pool's CPU priority state.
@@ -211,9 +239,10 @@ impl JobPool {
             if let Some(waited_ms) = job.starvation.lock().check(now_ms, thread.is_runnable(), times.ran_ms) {
                 job.is_starved.store(true, Ordering::Release);
                 // It counts as a job that ran for 0 ms and only waited, so the next ones leave the idle class.
-                self.share.lock().record_job(ThreadPriority::Idle, 0, waited_ms);
+                job.record(&self.share, ThreadPriority::Idle, 0, waited_ms);
             }
         }
+        self.share.lock().tick(now_ms);
     }
 
     pub fn stop_flag(&self) -> StopFlag {
@@ -227,6 +256,17 @@ impl JobPool {
         }
         let permit = self.conversion_slots.clone().try_acquire_owned().ok()?;
         Some(JobSlot::new(permit, self.priority_min))
+    }
+
+    /// A free spare slot, while there is idle time. Its job must use `stop_flag_of`, because it may never get a CPU.
+    pub fn spare_slot(&self) -> Option<JobSlot> {
+        if self.stop.is_set() || !self.share.lock().has_idle_time() {
+            return None;
+        }
+
+        let permit = self.spare_slots.clone().try_acquire_owned().ok()?;
+        let job = Arc::new(JobState { is_spare: true, ..JobState::default() });
+        Some(JobSlot { _permit: permit, job, priority_min: ThreadPriority::Idle })
     }
 
     /// Waits for a free slot; `None` if the pool is stopping.
@@ -291,6 +331,7 @@ impl JobPool {
         self.stop.set();
         // The semaphores are never closed.
         drop(self.conversion_slots.acquire_many(self.size).await);
+        drop(self.spare_slots.acquire_many(self.spare_size).await);
         drop(self.maintenance.acquire().await);
     }
 }
@@ -302,7 +343,7 @@ fn run_at_shared_priority(
     job: &JobState,
     work: impl FnOnce(),
 ) {
-    let priority = share.lock().priority().max(priority_min);
+    let priority = if job.is_spare { priority_min } else { share.lock().priority().max(priority_min) };
     let thread = ProcThread::current();
     if priority == ThreadPriority::Idle
         && let Some(thread) = &thread
@@ -317,7 +358,7 @@ fn run_at_shared_priority(
     if let Some(times) = thread.and_then(|thread| thread.cpu_times())
         && !job.is_starved.load(Ordering::Acquire)
     {
-        share.lock().record_job(priority, times.ran_ms, times.waited_ms);
+        job.record(share, priority, times.ran_ms, times.waited_ms);
     }
 }
 

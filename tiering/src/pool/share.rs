@@ -53,6 +53,8 @@ const LOW_WAIT_MS_MIN: u64 = 5;
 const LONG_RUN_MS: u64 = LATE_MS / 10;
 /// The priority falls after this many consecutive jobs did not need it. A single short job may have been lucky.
 const CALM_JOBS: u32 = 10;
+/// No spare job begins for so long after one has found too little idle time.
+const SPARE_PAUSE_MS: i64 = 10_000;
 
 /// The priority that the lake's jobs need, as learned from how long earlier ones waited for a CPU.
 #[derive(Debug, Default)]
@@ -60,12 +62,32 @@ pub struct CpuShare {
     priority: ThreadPriority,
     /// How many jobs in a row have hardly waited, since the priority last fell.
     calm_jobs: u32,
+    /// The time of the last `tick`.
+    now_ms: i64,
+    spare_paused_until_ms: Option<i64>,
 }
 
 impl CpuShare {
     /// The priority for a job that starts now.
     pub fn priority(&self) -> ThreadPriority {
         self.priority
+    }
+
+    pub fn tick(&mut self, now_ms: i64) {
+        self.now_ms = now_ms;
+        self.spare_paused_until_ms.take_if(|until_ms| now_ms >= *until_ms);
+    }
+
+    /// Whether a job that gets only idle time is worth starting.
+    pub fn has_idle_time(&self) -> bool {
+        self.priority <= ThreadPriority::Low && self.spare_paused_until_ms.is_none()
+    }
+
+    /// Like `record_job`, for a job that gets only idle time. It says nothing about what the others need.
+    pub fn record_spare_job(&mut self, ran_ms: u64, waited_ms: u64) {
+        if waited_ms > ran_ms && waited_ms >= RAISED_WAIT_MS_MIN {
+            self.spare_paused_until_ms = Some(self.now_ms + SPARE_PAUSE_MS);
+        }
     }
 
     /// Records that a job ran for `ran_ms` and waited `waited_ms` for a CPU, and adjusts the priority of later jobs.

@@ -12,6 +12,8 @@
 //!
 //! Called by table maintenance on a thread of the pool.
 
+use crate::LakeError;
+use crate::arrange::input;
 use crate::cold::rows::{RowSums, SUMS_DIFFER};
 use crate::columns::Columns;
 use crate::footer::Provenance;
@@ -21,14 +23,19 @@ use crate::layout::{Day, OrderedFileName};
 use crate::pool::StopFlag;
 use crate::rewrite::dropped_records;
 use crate::store::{PutError, Store, StoreError};
+use crate::verify::{ParquetInput, SizedFile, fetch_groups};
 use crate::write::convert::AttemptedPaths;
 use crate::write::parquet::{DROPPED, DataFileBuilder, FinishedFile, batch_rows};
 use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use ::parquet::errors::ParquetError;
 use ::parquet::file::reader::ChunkReader;
 use arrow_schema::ArrowError;
+use futures::future::join_all;
 use protocol::ids::TopicId;
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 
 /// A file of this size is left as it is, and a new one ends above it.
@@ -40,6 +47,8 @@ const SMALLEST_CLASS: i64 = 256 << 10;
 /// No data file that is read whole is larger.
 pub const INPUT_BYTES_MAX: u64 = 1 << 30;
 pub(crate) const BATCH_ROWS: usize = 4_096;
+/// A smaller output stays in memory.
+const SPOOLED_BYTES_MIN: i64 = 16 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
@@ -58,6 +67,8 @@ pub enum CompactError {
     Mixed(String),
     #[error("{0} has too many rows to be merged")]
     Large(String),
+    #[error("{0}")]
+    Fetch(#[source] LakeError),
     #[error("the broker is stopping")]
     Stopped,
 }
@@ -71,7 +82,7 @@ impl CompactError {
             | Self::Arrow(path, _)
             | Self::Mixed(path)
             | Self::Large(path) => Some(path),
-            Self::Store(_) | Self::Put(..) | Self::Stopped => None,
+            Self::Store(_) | Self::Put(..) | Self::Fetch(_) | Self::Stopped => None,
         }
     }
 }
@@ -199,7 +210,8 @@ fn choose_by_size(neighbours: &[&NamedFile], today: Day) -> Option<Vec<NamedFile
 }
 
 /// Merges files into one, which is stored and not committed. `columns` are all typed columns of the table.
-/// `inputs` are neighbours in offset order, and `random` goes into the new file's name.
+/// `inputs` are neighbours in offset order, and `random` goes into the new file's name. With a folder in `spill`, large inputs
+/// from a bucket and a large output pass through temporary files there instead of memory.
 pub async fn merge(
     store: &Arc<Store>,
     topic: TopicId,
@@ -207,6 +219,7 @@ pub async fn merge(
     inputs: &[NamedFile],
     columns: &Columns,
     random: u32,
+    spill: Option<&Path>,
     attempts: &AttemptedPaths,
     stop: &StopFlag,
 ) -> Result<DataFile, CompactError> {
@@ -227,16 +240,23 @@ pub async fn merge(
     let failed = |error: ParquetError| CompactError::Parquet(location.to_string(), error);
     let mut output = DataFileBuilder::new(topic, first.partition, first.base, &columns).map_err(failed)?;
 
+    let input_bytes: i64 = inputs.iter().map(|named| named.file.bytes).sum();
+    if let Some(folder) = spill.filter(|_| input_bytes >= SPOOLED_BYTES_MIN) {
+        output.spool_in(folder).map_err(failed)?;
+    }
+
     let mut provenance = None;
     let mut dropped = 0;
-    for NamedFile { file: input, .. } in inputs {
-        let path = store.path_of(&input.path).ok_or_else(|| StoreError::NotOurs(input.path.clone()))?;
-        let input_footer = copy_file(store, &path, &mut output, stop).await?;
-        dropped += input_footer.dropped;
+    for group in input_groups(inputs) {
+        for opened in join_all(group.into_iter().map(|file| open_input(store, file, spill, stop))).await {
+            let OpenedInput { path, input } = opened?;
+            let input_footer = copy_rows(input, &path, &mut output, stop)?;
+            dropped += input_footer.dropped;
 
-        // If the inputs' values were decoded differently, the merged footer would be wrong for some rows.
-        let joined = input_footer.provenance.joined(provenance.as_ref());
-        provenance = Some(joined.ok_or(CompactError::Mixed(path))?);
+            // If the inputs' values were decoded differently, the merged footer would be wrong for some rows.
+            let joined = input_footer.provenance.joined(provenance.as_ref());
+            provenance = Some(joined.ok_or(CompactError::Mixed(path))?);
+        }
     }
 
     for (key, value) in provenance.iter().flat_map(Provenance::pairs) {
@@ -264,27 +284,43 @@ struct InputFooter {
     dropped: u64,
 }
 
-/// Appends all rows of the file at `path` to `output`. A local file is read in place, any other is fetched whole.
-async fn copy_file(
+/// Splits files, in their order, into groups that are fetched side by side.
+pub(crate) fn input_groups(inputs: &[NamedFile]) -> Vec<Vec<&DataFile>> {
+    fetch_groups(inputs.iter().map(|NamedFile { file, .. }| SizedFile { file, bytes: file.bytes }).collect())
+}
+
+pub(crate) struct OpenedInput {
+    pub path: String,
+    pub input: ParquetInput,
+}
+
+/// Opens a local file in place. Any other is fetched: in parts into the folder `spill` if it is large, or else whole.
+pub(crate) async fn open_input(
     store: &Store,
-    path: &str,
-    output: &mut DataFileBuilder,
+    file: &DataFile,
+    spill: Option<&Path>,
     stop: &StopFlag,
-) -> Result<InputFooter, CompactError> {
-    let gone = || CompactError::Gone(path.to_string());
-    match store.local_path(path) {
-        Some(local) => {
-            let file = std::fs::File::open(&local).map_err(|source| match source.kind() {
-                std::io::ErrorKind::NotFound => gone(),
-                _ => StoreError::Io { path: path.to_string(), source }.into(),
-            })?;
-            copy_rows(file, path, output, stop)
-        }
-        None => {
-            let bytes = store.get(path, INPUT_BYTES_MAX).await?.ok_or_else(gone)?;
-            copy_rows(bytes, path, output, stop)
-        }
-    }
+) -> Result<OpenedInput, CompactError> {
+    let path = store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
+    let gone = || CompactError::Gone(path.clone());
+
+    let input = if let Some(local) = store.local_path(&path) {
+        File::open(&local).and_then(ParquetInput::local).map_err(|source| match source.kind() {
+            ErrorKind::NotFound => gone(),
+            _ => StoreError::Io { path: path.clone(), source }.into(),
+        })?
+    } else if let Some(folder) = spill.filter(|_| file.bytes as u64 > input::PART_BYTES) {
+        input::open(store, folder, file, stop).await.map_err(|why| match why {
+            LakeError::Stopped => CompactError::Stopped,
+            LakeError::Damaged(why) => {
+                CompactError::Parquet(path.clone(), ParquetError::General(why.to_string()))
+            }
+            why => CompactError::Fetch(why),
+        })?
+    } else {
+        ParquetInput::Fetched(store.get(&path, INPUT_BYTES_MAX).await?.ok_or_else(gone)?)
+    };
+    Ok(OpenedInput { path, input })
 }
 
 /// Appends all rows of `input` to `output`, and checks them against the sums of row hashes in its footer if it has any.
@@ -412,7 +448,7 @@ mod tests {
         let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         let inputs = [NamedFile { name, file: data.clone() }];
-        let merged = merge(&store, topic, "ns/t", &inputs, &columns, 1, &attempts, &stop).await;
+        let merged = merge(&store, topic, "ns/t", &inputs, &columns, 1, None, &attempts, &stop).await;
         let e = merged.unwrap_err();
         assert_eq!(e.input().map(|p| store.uri(p)), Some(data.path), "{e}");
     }

@@ -36,7 +36,7 @@ use storage::read::Chunk;
 /// and the reader has the lowest priority.
 pub const CHUNK_BYTES: u32 = 256 << 10;
 /// Bytes of log after which a range ends early.
-const LOG_BYTES_MAX: u64 = 128 << 20;
+pub const LOG_BYTES_MAX: u64 = 128 << 20;
 /// Rows that are decoded at once. Bounded, because a row may have 256 columns and a batch a million records.
 pub(super) const SHAPED_ROWS_MAX: usize = 32_768;
 /// Bytes of Parquet after which a file, and with it the range, ends early.
@@ -100,6 +100,31 @@ pub struct ConvertedRange {
     pub bytes: u64,
     /// The last append time, which is the floor for the next range.
     pub append_floor_ms: i64,
+}
+
+impl ConvertedRange {
+    /// Whether the conversion of `next` goes on as this one would have: without a hole, and from the same append time.
+    pub fn is_continued_by(&self, next: &ConversionRange) -> bool {
+        self.end == next.start && self.covers.end == next.base && self.append_floor_ms == next.append_floor_ms
+    }
+
+    /// Adds the result of a range that continues this one.
+    pub fn join(&mut self, later: ConvertedRange) {
+        self.end = later.end;
+        self.covers.end = later.covers.end;
+        self.append_floor_ms = later.append_floor_ms;
+        self.files.extend(later.files);
+        self.data.extend(later.data);
+        self.dead.extend(later.dead);
+        self.rows += later.rows;
+        self.dropped += later.dropped;
+        self.bytes += later.bytes;
+
+        if let Some(proof) = &mut self.proof {
+            proof.extend(later.proof.into_iter().flatten());
+            proof.dedup_by_key(|start| start.epoch);
+        }
+    }
 }
 
 /// Names that may exist in the store because of a range.

@@ -44,9 +44,12 @@ use protocol::ids::TopicId;
 use protocol::records::BatchHeader;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
+use storage::disk::Spill;
 
 const PAGE_ROWS_MAX: usize = 2_048;
+const SHARED_PAGE_BYTES: usize = 128 << 10;
 const ROW_GROUP_ROWS_MAX: usize = 256 * 1024;
 const ROW_GROUP_BYTES_MAX: usize = 32 << 20;
 /// A column with a larger dictionary falls back to plain encoding. Otherwise large repeated values would take a few bytes a row
@@ -71,6 +74,10 @@ pub const DROPPED: &str = "lipno.rows.dropped";
 
 /// The writer's settings for a file in the order of (partition, offset).
 pub(crate) static WRITER_PROPERTIES: LazyLock<WriterProperties> = LazyLock::new(properties);
+
+/// The writer's settings for a file of several partitions. The reader of one fetches and decompresses whole pages.
+static SHARED_WRITER_PROPERTIES: LazyLock<WriterProperties> =
+    LazyLock::new(|| properties().into_builder().set_data_page_size_limit(SHARED_PAGE_BYTES).build());
 
 /// The writer's settings for an arranged file, which must not claim the order of offsets.
 pub(crate) static ARRANGED_WRITER_PROPERTIES: LazyLock<WriterProperties> =
@@ -151,11 +158,14 @@ fn mean_row_bytes(group: &RowGroupMetaData) -> i64 {
 pub(crate) struct FilePieces {
     full: Vec<Bytes>,
     open: Vec<u8>,
+    /// Takes the full pieces instead of `full`.
+    spool: Option<Spill>,
 }
 
 impl FilePieces {
-    pub(crate) fn into_parts(self) -> Vec<Bytes> {
-        self.full.into_iter().chain([self.open.into()]).collect()
+    pub(crate) fn into_parts(self) -> io::Result<Vec<Bytes>> {
+        let spooled = self.spool.map(Spill::into_mapped).transpose()?;
+        Ok(spooled.into_iter().chain(self.full).chain([self.open.into()]).collect())
     }
 }
 
@@ -168,7 +178,10 @@ impl Write for FilePieces {
         let written = bytes.len().min(self.open.capacity() - self.open.len());
         self.open.extend_from_slice(bytes.get(..written).unwrap_or_default());
         if self.open.len() == self.open.capacity() {
-            self.full.push(std::mem::take(&mut self.open).into());
+            match &mut self.spool {
+                Some(spool) => spool.write_all(&self.open).map(|()| self.open.clear())?,
+                None => self.full.push(std::mem::take(&mut self.open).into()),
+            }
         }
         Ok(written)
     }
@@ -259,7 +272,17 @@ impl DataFileBuilder {
         columns: &Columns,
     ) -> Result<DataFileBuilder, ParquetError> {
         let schema = schema::with_typed_columns(columns);
-        DataFileBuilder::with_options(topic, partition, start, writer_options(&schema)?, schema)
+        let mut options = writer_options(&schema)?;
+        if partition == SHARED {
+            options = options.with_properties(SHARED_WRITER_PROPERTIES.clone());
+        }
+        DataFileBuilder::with_options(topic, partition, start, options, schema)
+    }
+
+    /// Keeps the file in a temporary one in `folder` instead of memory. Call it before the first row.
+    pub(crate) fn spool_in(&mut self, folder: &Path) -> Result<(), ParquetError> {
+        self.writer.file.inner_mut().spool = Some(Spill::create(folder)?);
+        Ok(())
     }
 
     /// An arranged file. The columns with the ids in `sorted` get bounds for each page, so that readers can skip pages.

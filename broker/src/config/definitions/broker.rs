@@ -213,6 +213,13 @@ static GENERAL: &[Definition] = &[
          settings win. credentials: also the broker's keys. vended: with each table, a temporary key that reads only \
          that one.",
     ),
+    int(
+        "lake.convert.threads",
+        "",
+        Range(1, 1_024),
+        "The most threads that convert records to Parquet. Those beyond a quarter of the cores get only idle CPU time. Empty: \
+         one for each core, and at most one for each 512 MB of memory.",
+    ),
     long(
         "lake.live.interval.ms",
         "",
@@ -225,6 +232,12 @@ static GENERAL: &[Definition] = &[
         "10000",
         Range(1, limits::HTTP_ANSWER_MS_MAX as i64),
         "How long the load of a live table may wait for its newest records before it fails with status 503.",
+    ),
+    word(
+        "lake.metadata.compression",
+        "gzip",
+        OneOf(&["gzip", "none"]),
+        "How metadata files of more than 64 KB are stored in S3. The copies for readers without a catalog are never compressed.",
     ),
     text("lake.namespace", "lipno", "Namespace of the tables."),
     long(
@@ -281,7 +294,7 @@ static GENERAL: &[Definition] = &[
         "600000",
         Range(1, limits::INTERVAL_MS_MAX),
         "How often tables with changes are maintained: small files merged, expired snapshots and unreferenced \
-         files deleted.",
+         files deleted. In S3, a quiet table is merged only in every fourth to sixth of these passes.",
     ),
     long(
         "lake.verify.sample.rows",

@@ -10,6 +10,7 @@ use super::{Allowed, Definition};
 use crate::config::{ConfigError, Kind};
 use std::sync::LazyLock;
 use tiering::columns::COLUMNS_MAX;
+use tiering::write::shared::RANGE_BYTES_MAX;
 
 const MAX: i64 = i64::MAX;
 
@@ -133,6 +134,22 @@ static GENERAL: &[Definition] = &[
         "60000",
         Allowed::Range(100, MAX),
         "Commit new records to the table at least this often.",
+    ),
+    own(
+        "lake.commit.quiet.bytes",
+        Kind::Long,
+        "262144",
+        Allowed::Range(0, RANGE_BYTES_MAX as i64),
+        "A partition with fewer new bytes of log is quiet. Quiet partitions share one data file in a commit, and in a cluster \
+         one broker commits for them. 0: each partition gets files of its own.",
+    ),
+    own(
+        "lake.commit.quiet.interval.ms",
+        Kind::Long,
+        "0",
+        Allowed::Range(0, MAX),
+        "While all partitions are quiet, commit only this often, if that is less often than lake.commit.interval.ms. It saves \
+         requests to S3, and the live table stays as fresh as before.",
     ),
     own(
         "lake.csv.decimal",

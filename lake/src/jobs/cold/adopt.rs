@@ -214,7 +214,7 @@ impl ProofRound<'_> {
 
         let lowest_wanted = if purpose == ProofPurpose::Restored { cold_partition.first } else { 0 };
         let floor = self.floor(partition).max(lowest_wanted);
-        let pieces = self.indexed.index.pieces(&job.store, &self.files, partition, &|_| true).await?;
+        let pieces = self.indexed.index.pieces(&job.store, &self.files, partition).await?;
         let target = match purpose {
             ProofPurpose::Opening => log.reach().log_start.max(cold_partition.first),
             ProofPurpose::Restored => floor,
@@ -350,7 +350,7 @@ impl ProofRound<'_> {
                 continue;
             }
 
-            let mut pieces = indexed.index.pieces(store, &self.files, step.partition, &|_| true).await?;
+            let mut pieces = indexed.index.pieces(store, &self.files, step.partition).await?;
             pieces.retain(|piece| piece.span.base < offsets.end && offsets.start < piece.span.end);
             let read = |from| log.chunk_at(from, committed);
             let log = ComparedLog {

@@ -20,7 +20,7 @@ pub mod status;
 pub(crate) mod task;
 pub(crate) mod verify;
 
-use crate::table::files::{data_files, index_of};
+use crate::table::files::open_index;
 use crate::table::lake::Lake;
 use crate::table::state::lost::TableDamage;
 use lipno_broker::broker::Broker;
@@ -30,7 +30,7 @@ use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use tiering::LakeError;
-use tiering::cold::{ColdFileCache, ColdFileEntry, ColdIndex};
+use tiering::cold::{ColdFileCache, ColdFileEntry, TableIndex};
 use tiering::pool::JobPool;
 use tiering::store::Store;
 use tokio::runtime::Runtime;
@@ -42,7 +42,7 @@ const INDEX_KEPT_MS: i64 = 60_000;
 pub(crate) struct IndexedTable {
     pub table: Arc<LakeTable>,
     pub cold: Option<Arc<ColdTopic>>,
-    pub index: ColdIndex,
+    pub index: TableIndex,
 }
 
 #[derive(Default)]
@@ -109,7 +109,7 @@ impl ColdTables {
             proofs: lake.pool.side_pool(),
             scans: lake.pool.side_pool(),
             indexes: Mutex::default(),
-            files: ColdFileCache::default(),
+            files: ColdFileCache::for_readers(),
             troubles: Mutex::default(),
             buffers: buffers::WindowBuffers::default(),
             set_aside: Mutex::default(),
@@ -155,13 +155,12 @@ impl ColdTables {
             return Ok(cached.clone());
         }
 
-        let files = data_files(store, table).await?;
         // The new index keeps what the previous one has read of the files' footers.
         let previous = slot.as_ref().map(|cached| &cached.index);
         let indexed = Arc::new(IndexedTable {
             table: table.clone(),
             cold: image.cold.get(&topic).cloned(),
-            index: index_of(store, table, &files, previous),
+            index: open_index(store, table, previous).await?,
         });
         *slot = Some(indexed.clone());
         Ok(indexed)
@@ -173,7 +172,13 @@ impl ColdTables {
     }
 
     fn forget_idle(&self, image: &Image, now_ms: i64) {
-        self.indexes.lock().retain(|_, cached| now_ms - cached.used_ms < INDEX_KEPT_MS);
+        let mut indexes = self.indexes.lock();
+        indexes.retain(|_, cached| now_ms - cached.used_ms < INDEX_KEPT_MS);
+        if indexes.is_empty() {
+            self.files.clear();
+        }
+        drop(indexes);
+
         self.troubles.lock().retain(|topic, _| image.topics.contains_key(topic));
     }
 

@@ -4,11 +4,11 @@
 //! *shared* file has rows of several partitions. To `suspect` a table or a file is to have it checked for damage.
 //!
 //! Invariant: nothing comes from a cache. Each file takes one request: the table's metadata, manifest list and manifests and the
-//! footers of shared files are read, and the other data files are asked for their last byte, because a HEAD also finds an
-//! archived object, which nobody can read.
+//! footers of shared files are read. The other data files, and large manifests of other days, are asked for their last byte,
+//! because a HEAD also finds an archived object, which nobody can read.
 
 use super::{ColdTables, reads};
-use crate::table::files::{data_files, index_of};
+use crate::table::files::open_index;
 use crate::table::removal::evidence;
 use futures::StreamExt;
 use lipno_broker::broker::Broker;
@@ -22,7 +22,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Damaged, Retry};
-use tiering::cold::{ColdFileCache, ColdIndex, FilePiece};
+use tiering::cold::{ColdFileCache, FilePiece, TableIndex};
 use tiering::store::Store;
 
 const REQUESTS_AT_ONCE: usize = 16;
@@ -90,9 +90,12 @@ pub(crate) async fn check_here(
     let image = broker.metadata.image();
     let store = tables.lake.store()?;
     let table = image.lake.get(&topic).ok_or_else(|| Retry("the topic has no table".into()))?;
-    let files = data_files(&store, table).await.inspect_err(|_| tables.lake.lost.suspect(topic))?;
-    // The index finds the file of an offset. `None`: it takes over no footers from an earlier index.
-    let index = index_of(&store, table, &files, None);
+    // The index finds the file of an offset. `None`: it takes over nothing from an earlier index.
+    let index = async {
+        let index = open_index(&store, table, None).await?;
+        index.check_large_manifests(&store).await.map(|()| index)
+    };
+    let index = index.await.inspect_err(|_| tables.lake.lost.suspect(topic))?;
     let search =
         FileSearch { broker, tables, store: &store, image: &image, index, footers: ColdFileCache::default() };
 
@@ -108,7 +111,7 @@ struct FileSearch<'a> {
     tables: &'a ColdTables,
     store: &'a Store,
     image: &'a Image,
-    index: ColdIndex,
+    index: TableIndex,
     footers: ColdFileCache,
 }
 

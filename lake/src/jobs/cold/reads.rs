@@ -32,7 +32,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tiering::LakeError::{self, Damaged, Retry, Stopped};
 use tiering::Reason;
-use tiering::cold::{self, ColdFileEntry, FilePiece, RebuiltBatches};
+use tiering::cold::{
+    self, ColdFileEntry, FilePiece, RebuiltBatches, RecordTime, TimeHit, TimeQuery, TimeSearch,
+};
 use tiering::store::Store;
 use tiering::usage::LakeJob;
 
@@ -64,6 +66,14 @@ pub enum ReadQuestion {
 struct TableReader {
     broker: Arc<Broker>,
     tables: Arc<ColdTables>,
+}
+
+/// A search by time among some offsets of a partition.
+struct PartitionSearch {
+    id: TopicPartition,
+    offsets: Range<i64>,
+    query: TimeQuery,
+    best: Option<TimeHit>,
 }
 
 /// The broker's way to read tables. Its references are weak, because the broker owns it.
@@ -335,9 +345,9 @@ impl TableReader {
             return Ok(());
         };
 
-        cold::read(&store, files, &piece, bytes, &mut batches)
-            .await
-            .map_err(|why| self.piece_failed(id, &piece, why))
+        let read = cold::read(&store, files, &piece, bytes, &mut batches);
+        let (read, ()) = futures::join!(read, indexed.index.open_ahead(&store, files, &piece));
+        read.map_err(|why| self.piece_failed(id, &piece, why))
     }
 
     /// Adds the piece's offsets to an error. A damaged file is also reported to the table's owner.
@@ -367,8 +377,7 @@ impl TableReader {
         .await
     }
 
-    /// Does `search` in one version of the table. Pieces come in offset order, so with `since_ms` the first hit wins.
-    /// Without it, they are read by their files' highest timestamps (`newest_ms`), until none can beat the best.
+    /// Does `search` in one version of the table.
     async fn search_in(
         &self,
         store: Arc<Store>,
@@ -377,49 +386,85 @@ impl TableReader {
         offsets: Range<i64>,
         since_ms: Option<i64>,
     ) -> Result<Option<Timed>, LakeError> {
-        let files = &self.tables.files;
-        let may_have = |entry: &ColdFileEntry| entry.newest_ms >= since_ms.unwrap_or(0);
-        let (mut pieces, lost) = match indexed.index.pieces(&store, files, id.partition.0, &may_have).await {
+        let query = since_ms.map_or(TimeQuery::Newest, TimeQuery::Since);
+        let mut search = PartitionSearch { id, offsets, query, best: None };
+
+        match self.search_periods(&store, &indexed, &mut search).await {
             // A lost shared file does not matter if the record comes before its offsets.
             Err(Damaged(_)) if since_ms.is_some() => {
-                self.pieces_before_loss(&store, &indexed, id, &offsets).await?
+                search.best = None;
+                let (pieces, lost) = self.pieces_before_loss(&store, &indexed, id, &search.offsets).await?;
+                self.search_pieces(&store, &pieces, &mut search).await?;
+                lost.filter(|_| search.best.is_none()).map_or(Ok(()), Err)?;
             }
-            pieces => (pieces?, None),
-        };
-
-        pieces.retain(|piece| may_have(&piece.entry));
-        pieces.retain(|piece| {
-            piece.span.rows > 0 && piece.span.base < offsets.end && offsets.start < piece.span.end
-        });
-        if since_ms.is_none() {
-            pieces.sort_by_key(|piece| std::cmp::Reverse(piece.entry.newest_ms));
+            searched => searched?,
         }
 
-        let mut best: Option<Timed> = None;
-        for piece in &pieces {
-            if best.is_some_and(|best| since_ms.is_some() || piece.entry.newest_ms < best.timestamp) {
-                break;
-            }
+        let timed = |RecordTime { offset, timestamp, epoch }| Timed { offset, timestamp, epoch };
+        Ok(search.best.map(|best| timed(best.record)))
+    }
 
-            // Returns whether to read on. Among equal timestamps, the lowest offset wins.
-            let mut visit_record = |cold::RecordTime { offset, timestamp, epoch }| {
-                let is_better = best.is_none_or(|best| {
-                    timestamp > best.timestamp || (timestamp == best.timestamp && offset < best.offset)
-                });
-                if timestamp >= since_ms.unwrap_or(0) && is_better {
-                    best = Some(Timed { offset, timestamp, epoch });
-                }
-                best.is_none() || since_ms.is_none()
+    /// Searches the files that may have the answer, the most promising first.
+    async fn search_periods(
+        &self,
+        store: &Store,
+        indexed: &IndexedTable,
+        search: &mut PartitionSearch,
+    ) -> Result<(), LakeError> {
+        let mut periods = indexed.index.periods().to_vec();
+        if matches!(search.query, TimeQuery::Newest) {
+            periods.reverse();
+        }
+
+        for period in periods {
+            let oldest_ms = match (search.query, &search.best) {
+                // Later days have later offsets.
+                (TimeQuery::Since(_), Some(_)) => break,
+                (TimeQuery::Newest, Some(best)) => best.record.timestamp,
+                (query, None) => query.oldest_ms(),
             };
-            cold::times(&store, files, piece, offsets.clone(), &mut visit_record)
-                .await
-                .map_err(|why| self.piece_failed(id, piece, why))?;
-        }
+            if period.newest_ms().is_some_and(|newest_ms| newest_ms < oldest_ms) {
+                continue;
+            }
 
-        match lost {
-            Some(why) if best.is_none() => Err(why),
-            _ => Ok(best),
+            let index = indexed.index.load(store, &period).await?;
+            let mut files = TimeSearch::new(&index, search.id.partition.0, search.query);
+            while let Some(pieces) = files.next(store, &self.tables.files, search.best.as_ref()).await? {
+                self.search_pieces(store, &pieces, search).await?;
+            }
         }
+        Ok(())
+    }
+
+    /// Reads the times of those pieces that may have a better answer.
+    async fn search_pieces(
+        &self,
+        store: &Store,
+        pieces: &[FilePiece],
+        PartitionSearch { id, offsets, query, best }: &mut PartitionSearch,
+    ) -> Result<(), LakeError> {
+        let is_first_wanted = matches!(query, TimeQuery::Since(_));
+        for piece in pieces {
+            let end =
+                best.as_ref().filter(|_| is_first_wanted).map_or(offsets.end, |best| best.record.offset);
+            let has_offsets = piece.span.rows > 0 && piece.span.base < end && offsets.start < piece.span.end;
+            if !has_offsets || !query.needs(&piece.entry, best.as_ref()) {
+                continue;
+            }
+
+            // Returns whether to read on.
+            let mut visit_record = |record: RecordTime| {
+                let is_better = query.prefers(&record, best.as_ref());
+                if is_better {
+                    *best = Some(TimeHit { record, file: piece.entry.clone() });
+                }
+                !(is_better && is_first_wanted)
+            };
+            cold::times(store, &self.tables.files, piece, offsets.start..end, &mut visit_record)
+                .await
+                .map_err(|why| self.piece_failed(*id, piece, why))?;
+        }
+        Ok(())
     }
 
     /// The pieces of `offsets` up to the first offset whose file is lost, and the error of that one.

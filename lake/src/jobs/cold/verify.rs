@@ -34,8 +34,8 @@ pub(crate) async fn add_proven(
     }
 
     let indexed = tables.current_index(&store, &image, id.topic, broker.clock.mono_ms()).await?;
-    // This partition's part of each file, in the order of offsets. `|_| true` leaves out no file.
-    let pieces = indexed.index.pieces(&store, &tables.files, id.partition.0, &|_| true).await?;
+    // This partition's part of each file, in the order of offsets.
+    let pieces = indexed.index.pieces(&store, &tables.files, id.partition.0).await?;
     // Files must cover all from here on. Lower offsets were never checked against the log, have no rows, or have expired.
     let mut offset = partition.proven_from.max(partition.blank_to).max(partition.expired_to);
     let mut unproven = 0;

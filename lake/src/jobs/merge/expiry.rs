@@ -15,6 +15,9 @@ use tiering::layout::OrderedFileName;
 use tiering::rewrite::compact::NamedFile;
 use tiering::write::shared::PartitionSpan;
 
+/// The ranges of shared files, by their URIs.
+pub(super) type SpansByFile = BTreeMap<String, Vec<PartitionSpan>>;
+
 /// The append time in a file's lower or upper bounds, in microseconds: that of its oldest or its newest row.
 fn append_us(bounds: &BTreeMap<i32, Vec<u8>>) -> Option<i64> {
     let bytes = bounds.get(&id_by_name(tiering::schema::APPEND_TIME))?;
@@ -43,11 +46,7 @@ fn kept_from(files: &[NamedFile], before_us: i64) -> i64 {
 
 /// Finds the files whose newest row is past the retention: the oldest files of each partition, up to an offset that no file
 /// straddles. `spans` has the ranges of shared files.
-pub(super) fn too_old(
-    files: &VersionFiles,
-    before_us: i64,
-    spans: &BTreeMap<String, Vec<PartitionSpan>>,
-) -> FileReplacement {
+pub(super) fn too_old(files: &VersionFiles, before_us: i64, spans: &SpansByFile) -> FileReplacement {
     let before_us = kept_from(&files.table, before_us);
     let unshared = files.table.iter().filter(|named| !named.name.is_shared());
     let rows = unshared.map(|NamedFile { name, file }| PartitionFile { name, file, is_dead_letters: false });
@@ -74,6 +73,26 @@ pub(super) fn too_old(
         }
     }
     change
+}
+
+/// Whether the files that a change removes cover each partition from its first offset on, without a hole.
+pub(super) fn follows_starts(
+    files: &VersionFiles,
+    change: &FileReplacement,
+    spans: &SpansByFile,
+    starts: &BTreeMap<i32, i64>,
+) -> bool {
+    let mut removed = Vec::new();
+    for NamedFile { name, file } in
+        files.table.iter().filter(|named| change.remove.contains(&named.file.path))
+    {
+        let own = PartitionSpan { partition: name.partition, base: name.base, end: name.end, rows: 0 };
+        removed.extend_from_slice(spans.get(&file.path).map_or(std::slice::from_ref(&own), Vec::as_slice));
+    }
+    removed.sort();
+
+    let mut ends = starts.clone();
+    removed.iter().all(|span| ends.insert(span.partition, span.end).unwrap_or(0) == span.base)
 }
 
 /// A file with the rows or the dead letters of a single partition.
@@ -137,7 +156,7 @@ pub(super) fn may_be_read(cold: &ColdTopic, partition: i32, end: i64) -> bool {
 pub(super) fn unread_before(
     files: &VersionFiles,
     before_us: i64,
-    spans: &BTreeMap<String, Vec<PartitionSpan>>,
+    spans: &SpansByFile,
     cold: &ColdTopic,
 ) -> i64 {
     let needed = files.table.iter().filter(|NamedFile { name, file }| {

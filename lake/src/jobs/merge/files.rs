@@ -6,14 +6,18 @@
 
 use crate::table::files::named_one;
 use crate::table::job::FileReplacement;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tiering::iceberg::manifest::DataFile;
 use tiering::rewrite::compact::NamedFile;
 use tiering::store::Store;
 
-/// All files of a version of the table, and of its dead letters.
-#[derive(Default)]
+/// The files of a version of the table, and of its dead letters.
+#[derive(Clone, Default)]
 pub(super) struct VersionFiles {
+    /// The path of the version's metadata file.
+    pub metadata: String,
+    /// If only the files of some days are here: the first offsets of the partitions that have lost rows to the retention.
+    pub starts_if_partial: Option<BTreeMap<i32, i64>>,
     /// The files whose rows are in offset order, with those of `<table>_log`.
     pub table: Vec<NamedFile>,
     /// The files of the dead letters.

@@ -14,6 +14,7 @@
 
 mod expiry;
 mod files;
+mod scope;
 
 use crate::table::configs::{self, may_share};
 use crate::table::files::{by_kind, named, named_one};
@@ -22,19 +23,25 @@ use crate::table::lake::Lake;
 use crate::table::machine::exclusion::TableWork;
 use crate::table::marks::TableMarks;
 use crate::table::removal::unproposed::JobFiles;
-use crate::table::{columns, record, role};
-use expiry::{DayFiles, is_older, may_be_read, oldest_day, too_old, unread_before};
+use crate::table::{columns, names, record, role};
+use expiry::{
+    DayFiles, SpansByFile, follows_starts, is_older, may_be_read, oldest_day, too_old, unread_before,
+};
 use files::VersionFiles;
 use lipno_broker::broker::Broker;
+use lipno_broker::lake::space;
 use lipno_broker::topics::TopicEntry;
 use metadata::LakeTable;
 use protocol::ids::TopicId;
+use scope::DayScope;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Stopped};
+use tiering::arrange::SPILL_BYTES;
 use tiering::columns::Columns;
 use tiering::layout::{Day, location_of};
 use tiering::pool::StopFlag;
+use tiering::read;
 use tiering::rewrite::compact::{CompactError, NamedFile, merge, plan, plan_dead};
 use tiering::write::shared;
 use tiering::write::shared::MergedFile;
@@ -51,6 +58,8 @@ pub struct MergeOutcome {
     pub expired: u64,
     /// There is more to do.
     pub is_unfinished: bool,
+    /// Merges could not be committed, and are to be done again.
+    pub has_lost: bool,
     /// URIs of files that cannot be merged with their neighbours. The next pass skips them.
     pub unmergeable: BTreeSet<String>,
 }
@@ -58,12 +67,13 @@ pub struct MergeOutcome {
 /// Bytes that are merged before they are committed, because each commit adds a snapshot that the metadata keeps for a day.
 const COMMIT_BYTES: i64 = 128 << 20;
 
-/// Merges and expires files, up to `CHANGES_MAX` changes. `apart` is the `MergeOutcome::unmergeable` of the last pass.
-/// Fails with `Stopped` if the broker stops.
+/// Expires files and, with `may_merge`, merges them, up to `CHANGES_MAX` changes. `apart` is the `MergeOutcome::unmergeable` of
+/// the last pass. Fails with `Stopped` if the broker stops.
 pub async fn merge_and_expire(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
     topic: TopicId,
+    may_merge: bool,
     apart: BTreeSet<String>,
     stop: &StopFlag,
 ) -> Result<MergeOutcome, LakeError> {
@@ -80,7 +90,8 @@ pub async fn merge_and_expire(
         stop,
     };
 
-    Merger { job }.run(apart).await
+    let today = Day::of_ms(broker.clock.now().wall_ms);
+    Merger { job, may_merge, today, random: names::random(broker) }.run(apart).await
 }
 
 /// The files that one merge turns into a single file.
@@ -92,6 +103,10 @@ struct MergeInputs {
 /// One pass of merges and expiry over a table.
 struct Merger<'a> {
     job: TableJob<'a>,
+    may_merge: bool,
+    today: Day,
+    /// Chooses the older days of a large table that this pass looks at.
+    random: u64,
 }
 
 impl Merger<'_> {
@@ -100,6 +115,7 @@ impl Merger<'_> {
         let apart_before = apart.len();
         let mut done = MergeOutcome { unmergeable: apart, ..MergeOutcome::default() };
         let mut merges = FileReplacement::default();
+        let mut files = VersionFiles::default();
 
         for _ in 0..CHANGES_MAX {
             let image = self.job.broker.metadata.image();
@@ -112,7 +128,9 @@ impl Merger<'_> {
             self.job.check_charge()?;
 
             let now_ms = self.job.broker.clock.now().wall_ms;
-            let files = self.files(table).await?;
+            if files.metadata != table.metadata {
+                files = self.files(table).await?;
+            }
             if !files.has_inputs_of(&merges) {
                 // A rebuild has replaced what was merged.
                 merges = FileReplacement::default();
@@ -122,7 +140,9 @@ impl Merger<'_> {
             // No rows expire while a rebuild runs, because it would have to start over.
             let may_expire = merges.is_empty() && marks.allow(TableWork::ExpireRows);
             let expired = match self.retention_ms().filter(|_| may_expire) {
-                Some(ms) => self.expired(&files, now_ms.saturating_sub(ms).saturating_mul(1000)).await?,
+                Some(ms) => {
+                    self.expired(table, &files, now_ms.saturating_sub(ms).saturating_mul(1000)).await?
+                }
                 None => FileReplacement::default(),
             };
             let expired_count = (expired.remove.len() + expired.dead_remove.len()) as u64;
@@ -136,10 +156,11 @@ impl Merger<'_> {
             }
 
             // Plan as if the collected merges were committed, so that their outputs can be merged further.
-            let files = files.after(&merges, &self.job.store);
-            let Some(inputs) = self.next_inputs(table, &marks, &files, Day::of_ms(now_ms), &done.unmergeable)
+            let merged = files.clone().after(&merges, &self.job.store);
+            let Some(inputs) =
+                self.next_inputs(table, &marks, &merged, Day::of_ms(now_ms), &done.unmergeable)
             else {
-                self.commit_merges(merges).await?;
+                done.has_lost = !self.commit_merges(merges).await?;
                 return Ok(done);
             };
             match self.merge(table, &inputs).await {
@@ -149,7 +170,7 @@ impl Merger<'_> {
                     if merges.bytes() >= COMMIT_BYTES
                         && !self.commit_merges(std::mem::take(&mut merges)).await?
                     {
-                        return Ok(done);
+                        return Ok(MergeOutcome { has_lost: true, ..done });
                     }
                 }
                 Err(CompactError::Stopped) => return Err(Stopped),
@@ -161,7 +182,8 @@ impl Merger<'_> {
         }
 
         let has_progressed = done.merged + done.expired > 0 || done.unmergeable.len() > apart_before;
-        done.is_unfinished = self.commit_merges(merges).await? && has_progressed;
+        done.has_lost = !self.commit_merges(merges).await?;
+        done.is_unfinished = has_progressed && !done.has_lost;
         Ok(done)
     }
 
@@ -181,11 +203,32 @@ impl Merger<'_> {
     }
 
     /// The change that removes the files past the retention.
-    async fn expired(&self, files: &VersionFiles, before_us: i64) -> Result<FileReplacement, LakeError> {
+    async fn expired(
+        &self,
+        table: &LakeTable,
+        files: &VersionFiles,
+        before_us: i64,
+    ) -> Result<FileReplacement, LakeError> {
         if !files.arranged.is_empty() {
             return self.expired_day(files, before_us).await;
         }
 
+        let (change, spans) = self.expired_prefixes(files, before_us).await?;
+        match &files.starts_if_partial {
+            // A file of a day that was not read may lie before or between these.
+            Some(starts) if !follows_starts(files, &change, &spans, starts) => {
+                Ok(self.expired_prefixes(&self.all_files(table).await?, before_us).await?.0)
+            }
+            _ => Ok(change),
+        }
+    }
+
+    /// The change that removes each partition's oldest files, and the ranges of the shared files that are past the retention.
+    async fn expired_prefixes(
+        &self,
+        files: &VersionFiles,
+        before_us: i64,
+    ) -> Result<(FileReplacement, SpansByFile), LakeError> {
         let mut spans = BTreeMap::new();
         for NamedFile { file, .. } in files
             .table
@@ -200,7 +243,7 @@ impl Merger<'_> {
         // Consumers of a cold topic read old records from the table, so what they may still ask for stays.
         let cold = self.job.broker.metadata.image().cold.get(&self.job.topic).cloned();
         let cutoff_us = cold.map_or(before_us, |cold| unread_before(files, before_us, &spans, &cold));
-        Ok(too_old(files, cutoff_us, &spans))
+        Ok((too_old(files, cutoff_us, &spans), spans))
     }
 
     /// The change that removes an arranged table's oldest day. It loses whole days, because its files share their offsets.
@@ -255,7 +298,7 @@ impl Merger<'_> {
         apart: &BTreeSet<String>,
     ) -> Option<MergeInputs> {
         // A merge needs disk space for both its inputs and its output, until the inputs may be deleted.
-        if self.job.lake.must_pause() {
+        if !self.may_merge || self.job.lake.must_pause() {
             return None;
         }
         // A rebuild is about to end, and could not replace a file that mixes rebuilt rows with newer ones.
@@ -289,21 +332,49 @@ impl Merger<'_> {
         Some(MergeInputs { files, are_dead_letters: true })
     }
 
-    /// Lists the files of the table's current version. The result's `table` has the ordered files and the copies.
+    /// Lists the files that this pass chooses from: all, or those of some days if the table is large.
     async fn files(&self, table: &LakeTable) -> Result<VersionFiles, LakeError> {
+        // Dead letters and arranged files are merged and expired by what all other files are.
+        if table.dead_letters.is_some() || table.arranged.is_some() {
+            return self.all_files(table).await;
+        }
+
+        let store = &self.job.store;
+        let metadata = record::metadata(store, table).await?;
+        let mut manifests = match metadata.current_snapshot() {
+            Some(snapshot) => read::manifests(store, snapshot).await?,
+            None => Vec::new(),
+        };
+        let scope = DayScope::choose(&manifests, self.today, self.retention_ms().is_some(), self.random);
+        manifests.retain(|manifest| scope.as_ref().is_none_or(|scope| scope.needs(manifest)));
+
+        let mut files = read::files_in(store, &manifests).await?;
+        files.retain(|file| scope.as_ref().is_none_or(|scope| scope.has(file.day)));
+        Ok(VersionFiles {
+            metadata: table.metadata.clone(),
+            starts_if_partial: scope.map(|_| metadata.starts()),
+            arranged: files.extract_if(.., |file| file.is_arranged()).collect(),
+            table: files.into_iter().filter_map(|file| named_one(store, file)).collect(),
+            dead: Vec::new(),
+        })
+    }
+
+    /// Lists the files of the table's current version. The result's `table` has the ordered files and the copies.
+    async fn all_files(&self, table: &LakeTable) -> Result<VersionFiles, LakeError> {
         let dead = match &table.dead_letters {
             Some(dead_letters) => named(&self.job.store, &record::as_table(dead_letters)).await?,
             None => Vec::new(),
         };
 
         let all = by_kind(&self.job.store, table).await?;
+        let metadata = table.metadata.clone();
         let table = all
             .ordered
             .into_iter()
             .chain(all.log)
             .filter_map(|file| named_one(&self.job.store, file))
             .collect();
-        Ok(VersionFiles { table, dead, arranged: all.arranged })
+        Ok(VersionFiles { metadata, starts_if_partial: None, table, dead, arranged: all.arranged })
     }
 
     /// Merges the inputs into one stored file, and returns the change to commit. A merge into a shared file skips
@@ -321,7 +392,11 @@ impl Merger<'_> {
         let is_one_partition =
             files.iter().all(|named| Some(named.name.partition) == partition && !named.name.is_shared());
         let MergedFile { file: merged, replaced: remove } = if is_one_partition {
-            let merged = merge(store, topic, location, files, &columns, random, attempts, stop).await?;
+            let data_dir = broker.config.data_dir.as_path();
+            let spill =
+                Some(data_dir).filter(|folder| !store.is_folder() && space::has_room(folder, SPILL_BYTES));
+            let merged =
+                merge(store, topic, location, files, &columns, random, spill, attempts, stop).await?;
             MergedFile { file: merged, replaced: files.iter().map(|named| named.file.path.clone()).collect() }
         } else {
             shared::merge(store, topic, location, files, &columns, random, attempts, stop).await?

@@ -178,7 +178,6 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             attempts: self.attempts.clone(),
             topic: self.topic.id,
             name: self.topic.name.clone(),
-            known: None,
             ends: BTreeMap::new(),
             files,
             dead,

@@ -533,7 +533,7 @@ async fn copy_hints(broker: &Broker, lake: &Lake) {
             && let Ok(store) = lake.store()
         {
             let store = &store;
-            let copy_hint = |topic| async move { _ = version_hint::mend(broker, lake, store, topic).await };
+            let copy_hint = |topic| version_hint::publish_saved(broker, lake, store, topic);
             futures::stream::iter(own).for_each_concurrent(HINTS_AT_ONCE, copy_hint).await;
         }
     }

@@ -8,7 +8,7 @@
 use super::machine::commit::{CommitMachine, CommitPiece, TableRecord};
 use crate::table::commit::answer::CommitOutcome;
 use crate::table::commit::propose::CommitExtras;
-use crate::table::commit::{CachedVersion, StoredSideVersion, StoredTableVersion, VersionInput, write};
+use crate::table::commit::{StoredSideVersion, StoredTableVersion, VersionInput, write};
 use crate::table::fill::FillOlderFiles;
 use crate::table::lake::Lake;
 use crate::table::removal::unproposed;
@@ -80,12 +80,10 @@ pub struct TableCommits {
     pub machine: CommitMachine,
     /// The topic's name.
     pub name: Arc<str>,
-    /// When the table last had work, on the monotonic clock.
-    pub busy_ms: i64,
-    /// At least one range was added.
-    pub had_rows: bool,
-    /// The last version that this broker committed.
-    known: Option<CachedVersion>,
+    /// Converted ranges that wait for the others of their round, so that all make one commit.
+    pub gathered: Vec<CommitPiece>,
+    /// They wait until this time of the monotonic clock at most.
+    pub gathered_until_ms: i64,
     /// The version that is stored but not known to be committed.
     stored: Option<StoredTableVersion>,
     /// Data files of each partition's range, and of its dead letters.
@@ -102,9 +100,8 @@ impl TableCommits {
         TableCommits {
             machine: CommitMachine::default(),
             name,
-            busy_ms: 0,
-            had_rows: false,
-            known: None,
+            gathered: Vec::new(),
+            gathered_until_ms: 0,
             stored: None,
             files: BTreeMap::new(),
             origins: BTreeMap::new(),
@@ -113,11 +110,14 @@ impl TableCommits {
         }
     }
 
+    pub fn is_idle(&self) -> bool {
+        self.machine.is_idle() && self.gathered.is_empty()
+    }
+
     /// Takes the files of a range that is about to be added.
     pub fn hold(&mut self, partition: i32, origin: RangeOrigin, files: RangeFiles) {
         self.files.insert(partition, files);
         self.origins.insert(partition, origin);
-        self.had_rows = true;
     }
 
     /// Forgets a partition's range once its outcome is known.
@@ -179,7 +179,6 @@ impl TableCommits {
         let files = held().flat_map(|files| &files.data).cloned().collect();
         let dead = held().flat_map(|files| &files.dead_letters).cloned().collect();
         let name = self.name.clone();
-        let known = self.known.clone();
 
         VersionInput {
             broker: broker.clone(),
@@ -187,7 +186,6 @@ impl TableCommits {
             attempts,
             topic,
             name,
-            known,
             ends: pieces.iter().map(|piece| (piece.partition, piece.to)).collect(),
             files,
             dead,
@@ -215,11 +213,10 @@ impl TableCommits {
         self.stored = Some(stored);
     }
 
-    /// If the Raft record names the stored version, makes it the base of the next one. Returns its metadata bytes and those of
-    /// the dead letters, for `version_hint`.
+    /// If the Raft record names the stored version, returns its metadata bytes and those of the dead letters, for
+    /// `version_hint`.
     pub fn take_committed(&mut self, metadata: &str) -> Option<CommittedMetadata> {
         let stored = self.stored.take_if(|stored| stored.metadata == metadata)?;
-        self.known = Some(CachedVersion { metadata: stored.metadata, base: Arc::new(stored.next) });
         Some(CommittedMetadata { bytes: stored.bytes, dead_letters: stored.dead_letters })
     }
 }

@@ -10,18 +10,20 @@
 //!
 //! Called by the lake write task, which decides what is converted.
 
+use super::loans::LentRange;
 use super::machine::upload;
+use super::pieces::{PIECE_BYTES_MIN, convert_in_pieces};
+use super::source::RangeSource;
 use crate::table::checks::UncommittedFiles;
 use crate::table::commit::answer::CommitOutcome;
 use crate::table::configs::may_share;
 use crate::table::lake::Lake;
-use crate::table::progress::append_ms_before;
 use crate::table::removal::{evidence, unproposed};
 use crate::table::shaper::TableColumns;
 use crate::table::{columns, commit};
 use futures::{FutureExt, StreamExt};
 use lipno_broker::broker::Broker;
-use lipno_broker::replicas::{Replica, chunk_at};
+use metadata::Image;
 use protocol::ids::{TopicId, TopicPartition};
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -29,11 +31,11 @@ use std::sync::Arc;
 use tiering::LakeError::{self, Stopped};
 use tiering::Reason;
 use tiering::columns::{AnyColumnSource, RowShaper};
-use tiering::pool::{JobSlot, StopFlag};
+use tiering::pool::{JobPool, JobSlot, StopFlag};
 use tiering::store::Store;
 use tiering::usage::LakeJob;
 use tiering::write::convert::{AttemptedPaths, ConversionRange, ConvertedRange, convert};
-use tiering::write::shared::{RANGE_BYTES_MAX, RANGES_MIN, SharedConversion, convert_many};
+use tiering::write::shared::{SharedConversion, convert_many, sharing_limit};
 use tokio::sync::mpsc;
 
 /// The result of background work, sent to the lake write task.
@@ -48,6 +50,11 @@ pub enum WriteReport {
     Written(TopicId, Result<Box<commit::StoredTableVersion>, LakeError>),
     /// The result of proposing a version.
     Commit(TopicId, CommitOutcome),
+    /// The other brokers were asked for their records of these topics.
+    Borrowed {
+        topics: Vec<TopicId>,
+        ranges: Vec<LentRange>,
+    },
 }
 
 pub async fn send(to: &mpsc::Sender<WriteReport>, report: WriteReport) {
@@ -97,15 +104,19 @@ const JOB_BYTES_MAX: u64 = 4 << 20;
 /// The most ranges in one job.
 const JOB_RANGES_MAX: usize = 1_024;
 /// The most ranges of one job in progress at once. All but one of them wait for the store.
-const AT_ONCE: usize = 256;
+const AT_ONCE: usize = 32;
 
 /// A range that is due.
+#[derive(Clone)]
 pub struct ConversionOrder {
-    pub replica: Arc<Replica>,
+    pub id: TopicPartition,
+    pub source: RangeSource,
     /// The first offset that the files cover. It is below `start` if they close a hole after the committed files.
     pub base: i64,
     pub start: i64,
     pub to: i64,
+    /// Its bytes in the log, up to `COUNTED_BYTES`.
+    pub bytes: u64,
     /// The topic is cold, so the files are read back and compared with the log.
     pub needs_proof: bool,
     /// Append time of the previous row, if it is known.
@@ -115,28 +126,16 @@ pub struct ConversionOrder {
 }
 
 impl ConversionOrder {
-    /// Whether the range is small enough to share a file with others.
-    fn is_small(&self) -> bool {
-        let bytes = self.replica.reader().available(self.start, self.to, RANGE_BYTES_MAX);
-        bytes.is_ok_and(|bytes| bytes < RANGE_BYTES_MAX)
-    }
+    pub const COUNTED_BYTES: u64 = JOB_BYTES_MAX;
 
     /// The input of the conversion, with a new random part for the names of its files.
-    fn range(&self, report: &ConversionReport) -> ConversionRange {
-        let random = u32::from_be_bytes(*report.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+    pub(super) fn range(&self, broker: &Broker) -> ConversionRange {
+        let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
         // Append times continue from the previous row, even across a restart.
         let append_floor_ms =
-            self.append_floor_ms.unwrap_or_else(|| append_ms_before(&self.replica, self.start));
-        let ConversionOrder { base, start, to, .. } = *self;
-        ConversionRange {
-            location: self.location.clone(),
-            id: report.id,
-            base,
-            start,
-            to,
-            append_floor_ms,
-            random,
-        }
+            self.append_floor_ms.unwrap_or_else(|| self.source.append_ms_before(self.start));
+        let ConversionOrder { id, base, start, to, .. } = *self;
+        ConversionRange { location: self.location.clone(), id, base, start, to, append_floor_ms, random }
     }
 
     /// Adds the proof to the result of the conversion, if the range needs one. `files` has those of the range.
@@ -147,20 +146,41 @@ impl ConversionOrder {
         stop: &StopFlag,
     ) -> Result<ConvertedRange, LakeError> {
         if self.needs_proof {
-            let read = |from| chunk_at(&self.replica, from, self.to);
-            converted.proof = Some(
-                files.prove(self.replica.id.partition.0, converted.start..converted.end, &read, stop).await?,
-            );
+            let read = |from| self.source.chunk_at(from, self.to);
+            converted.proof =
+                Some(files.prove(self.id.partition.0, converted.start..converted.end, &read, stop).await?);
             // A test can have the process crash here.
             tiering::crash_points::reached(tiering::crash_points::PROVEN);
         }
         Ok(converted)
     }
+}
 
-    /// The range's bytes in the log, counted up to `JOB_BYTES_MAX`.
-    fn bytes(&self) -> u64 {
-        // A read error is reported later, by the conversion.
-        self.replica.reader().available(self.start, self.to, JOB_BYTES_MAX).unwrap_or(JOB_BYTES_MAX)
+/// All that a thread needs to convert offsets of a range into files of its partition.
+#[derive(Clone)]
+pub(super) struct RangeWork {
+    pub broker: Arc<Broker>,
+    pub lake: Arc<Lake>,
+    pub order: ConversionOrder,
+    pub attempts: AttemptedPaths,
+}
+
+impl RangeWork {
+    /// Converts the range, or a piece of it, as far as one file takes it.
+    pub async fn convert(
+        &self,
+        range: &ConversionRange,
+        stop: &StopFlag,
+    ) -> Result<ConvertedRange, LakeError> {
+        if stop.is_set() {
+            return Err(Stopped);
+        }
+        let store = self.lake.store()?;
+        let shaper = shaper(&self.broker, &self.lake, self.order.id.topic);
+        let read = |from| self.order.source.chunk_at(from, range.to);
+
+        let converted = convert(range, shaper, &read, &store, &self.attempts, stop).await?;
+        self.order.proven(&UncommittedFiles::new(&store, &converted.data), converted, stop).await
     }
 }
 
@@ -169,6 +189,8 @@ impl ConversionOrder {
 pub struct ConversionJob {
     orders: Vec<ConversionOrder>,
     bytes: u64,
+    /// For the pieces of a large range.
+    spare_slots: Vec<JobSlot>,
 }
 
 impl ConversionJob {
@@ -178,7 +200,7 @@ impl ConversionJob {
 
     /// Takes a range, or gives it back if it does not fit.
     pub fn add(&mut self, order: ConversionOrder) -> Result<(), ConversionOrder> {
-        let bytes = order.bytes();
+        let bytes = order.bytes;
         let is_full = self.bytes + bytes > JOB_BYTES_MAX || self.orders.len() >= JOB_RANGES_MAX;
         if is_full && !self.is_empty() {
             return Err(order);
@@ -186,6 +208,26 @@ impl ConversionJob {
         self.bytes += bytes;
         self.orders.push(order);
         Ok(())
+    }
+
+    /// Takes as many spare slots as a single large range can keep busy.
+    pub fn take_spare_slots(&mut self, pool: &JobPool, image: &Image) {
+        // A table's first rows choose its columns, which must not depend on a race between pieces.
+        let has_rows = |topic| image.lake.get(topic).is_some_and(|table| !table.offsets.is_empty());
+        let [order] = self.orders.as_slice() else { return };
+        if order.bytes < ConversionOrder::COUNTED_BYTES || !has_rows(&order.id.topic) {
+            return;
+        }
+
+        let has_bytes_for = |pieces: usize| {
+            let bytes = pieces as u64 * PIECE_BYTES_MIN;
+            order.source.bytes(order.start, order.to, bytes) >= bytes
+        };
+        while has_bytes_for(self.spare_slots.len() + 2)
+            && let Some(slot) = pool.spare_slot()
+        {
+            self.spare_slots.push(slot);
+        }
     }
 
     /// Converts the ranges on a thread of the pool.
@@ -197,9 +239,9 @@ impl ConversionJob {
         reports: &mpsc::Sender<WriteReport>,
     ) {
         // On a full disk only conversions make room for a cold topic.
-        let makes_room = |order: &ConversionOrder| order.needs_proof && is_disk_full(broker, &order.replica);
+        let makes_room = |order: &ConversionOrder| order.needs_proof && order.source.is_disk_full(broker);
         // A job that somebody waits for runs at ordinary CPU priority instead of a low one.
-        if self.orders.iter().any(|order| broker.hurry.has(order.replica.id.topic))
+        if self.orders.iter().any(|order| broker.hurry.has(order.id.topic))
             || self.orders.first().is_some_and(makes_room)
         {
             slot.hurry();
@@ -207,7 +249,7 @@ impl ConversionJob {
 
         let mut orders = Vec::with_capacity(self.orders.len());
         for order in self.orders {
-            let id = order.replica.id;
+            let id = order.id;
             let report = ConversionReport {
                 id,
                 broker: broker.clone(),
@@ -221,18 +263,16 @@ impl ConversionJob {
         }
 
         let job_lake = lake.clone();
+        let spare_slots = self.spare_slots;
         let stop = lake.pool.stop_flag_of(&slot);
-        let job = move || LakeJob::Convert.run(async move { convert_all(&job_lake, orders, &stop).await });
+        let job = move || {
+            LakeJob::Convert.run(async move { convert_all(&job_lake, orders, spare_slots, &stop).await })
+        };
         // If no thread can be started, the job is dropped, and dropping its reports sends the failures.
         if let Err(error) = lake.pool.run(slot, job) {
             broker.metrics.lake.failed(&format!("a thread to write tables could not be started: {error}"));
         }
     }
-}
-
-/// Whether the disk of a replica's log dir is nearly full.
-pub fn is_disk_full(broker: &Broker, replica: &Replica) -> bool {
-    lipno_broker::lake::space::must_let_go(&replica.dir().path, broker.config.lake.hold_free_percent)
 }
 
 /// A range to convert, with the report that is owed for it.
@@ -242,43 +282,57 @@ struct PendingRange {
 }
 
 /// Converts and reports all ranges of a job: first those that can share files, then each of the others alone.
-async fn convert_all(lake: &Arc<Lake>, orders: Vec<PendingRange>, stop: &StopFlag) {
-    let alone = convert_shared(lake, orders, stop).await;
+async fn convert_all(
+    lake: &Arc<Lake>,
+    orders: Vec<PendingRange>,
+    mut spare_slots: Vec<JobSlot>,
+    stop: &StopFlag,
+) {
+    let mut tables: BTreeMap<TopicId, Vec<PendingRange>> = BTreeMap::new();
+    for pending in orders {
+        tables.entry(pending.order.id.topic).or_default().push(pending);
+    }
+    let shared = futures::stream::iter(tables.into_values()).map(|ranges| convert_shared(lake, ranges, stop));
+    let alone: Vec<PendingRange> = shared.buffer_unordered(AT_ONCE).concat().await;
 
-    let convert_and_report = |PendingRange { order, report }| async move {
-        let result = convert_alone(&report, lake, order, stop).await;
-        report.send(result).await;
+    let convert_and_report = |PendingRange { order, report }| {
+        // A job with spare slots has only one range.
+        let spare_slots = std::mem::take(&mut spare_slots);
+        let work = RangeWork {
+            broker: report.broker.clone(),
+            lake: lake.clone(),
+            order,
+            attempts: report.attempts.clone(),
+        };
+        let converted = async move { report.send(convert_in_pieces(&work, spare_slots, stop).await).await };
+        // A panic fails only its own range, whose report is sent on drop.
+        AssertUnwindSafe(converted).catch_unwind().map(drop)
     };
-    // A panic fails only its own range, whose report is sent on drop.
-    let isolated = |pending| AssertUnwindSafe(convert_and_report(pending)).catch_unwind().map(drop);
-    futures::stream::iter(alone).for_each_concurrent(AT_ONCE, isolated).await;
+    futures::stream::iter(alone).for_each_concurrent(AT_ONCE, convert_and_report).await;
 }
 
-/// Converts small ranges into shared files where a table has enough of them; returns the other ranges.
-async fn convert_shared(lake: &Arc<Lake>, orders: Vec<PendingRange>, stop: &StopFlag) -> Vec<PendingRange> {
-    let mut tables: BTreeMap<TopicId, Vec<PendingRange>> = BTreeMap::new();
-    let mut alone = Vec::new();
-    for pending in orders {
-        let topic = pending.report.id.topic;
-        // Only topics that keep bad records as rows may share files, because the others count them per partition's file.
-        if pending.order.is_small() && may_share(&pending.report.broker, topic) {
-            tables.entry(topic).or_default().push(pending);
-        } else {
-            alone.push(pending);
-        }
-    }
+/// Converts the small ranges of one table into shared files, if there are enough of them; returns the other ranges.
+async fn convert_shared(lake: &Arc<Lake>, ranges: Vec<PendingRange>, stop: &StopFlag) -> Vec<PendingRange> {
+    let Some(ConversionReport { broker, id, .. }) = ranges.first().map(|pending| &pending.report) else {
+        return ranges;
+    };
+    // Only topics that keep bad records as rows may share files, because the others count them per partition's file.
+    let entry = broker.topics.by_id(id.topic).filter(|_| may_share(broker, id.topic));
+    let quiet_bytes = entry.map_or(0, |entry| entry.config.load().lake_quiet_bytes);
 
-    for mut small in tables.into_values() {
-        small.sort_by_key(|pending| pending.report.id);
-        while small.len() >= RANGES_MIN && !stop.is_set() {
-            let before = small.len();
-            small = fill_shared_file(lake, small, stop).await;
-            if small.len() == before {
-                break;
-            }
+    let limit = sharing_limit(ranges.iter().map(|pending| pending.order.bytes), quiet_bytes);
+    let (mut small, mut alone): (Vec<_>, Vec<_>) =
+        ranges.into_iter().partition(|pending| pending.order.bytes < limit);
+    small.sort_by_key(|pending| pending.order.id);
+
+    while small.len() >= 2 && !stop.is_set() {
+        let before = small.len();
+        small = fill_shared_file(lake, small, stop).await;
+        if small.len() == before {
+            break;
         }
-        alone.extend(small);
     }
+    alone.extend(small);
     alone
 }
 
@@ -289,12 +343,11 @@ async fn fill_shared_file(lake: &Arc<Lake>, orders: Vec<PendingRange>, stop: &St
     let topic = first.report.id.topic;
     let Ok(store) = lake.store() else { return orders };
 
-    let ranges: Vec<ConversionRange> =
-        orders.iter().map(|PendingRange { order, report }| order.range(report)).collect();
+    let ranges: Vec<ConversionRange> = orders.iter().map(|pending| pending.order.range(&broker)).collect();
     let attempts: Vec<AttemptedPaths> =
         orders.iter().map(|pending| pending.report.attempts.clone()).collect();
     let read = |index: usize, from| match orders.get(index) {
-        Some(PendingRange { order, .. }) => chunk_at(&order.replica, from, order.to),
+        Some(PendingRange { order, .. }) => order.source.chunk_at(from, order.to),
         None => Ok(None),
     };
     let shaper = shaper(&broker, lake, topic);
@@ -368,26 +421,6 @@ fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> RowShaper<A
     let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
     // `identity`: it works on the table's own columns, with nothing wrapped around them.
     source.shaper(columns::format_of(broker, topic), std::convert::identity)
-}
-
-/// Converts one range.
-async fn convert_alone(
-    report: &ConversionReport,
-    lake: &Arc<Lake>,
-    order: ConversionOrder,
-    stop: &StopFlag,
-) -> Result<ConvertedRange, LakeError> {
-    if stop.is_set() {
-        return Err(Stopped);
-    }
-    let store = lake.store()?;
-    let shaper = shaper(&report.broker, lake, report.id.topic);
-    let range = order.range(report);
-    let to = order.to;
-    let read = |from| chunk_at(&order.replica, from, to);
-
-    let converted = convert(&range, shaper, &read, &store, &report.attempts, stop).await?;
-    order.proven(&UncommittedFiles::new(&store, &converted.data), converted, stop).await
 }
 
 /// Reports how a conversion ended, even if its thread dies.

@@ -3,8 +3,8 @@
 //! A lake is *shared* if several brokers write it. A *save* is a copy of the cluster's metadata in the lake, from which a restore
 //! makes a new cluster.
 //!
-//! Invariant: in a folder that is not shared, nothing is written into a table while it has files at or past its committed
-//! offsets.
+//! Invariant: in a folder that is not shared, nothing is written into a table while its newest files reach past its
+//! committed offsets.
 
 use crate::table::lake::Lake;
 use crate::table::machine::exclusion::TableWork;
@@ -18,7 +18,13 @@ use lipno_broker::broker::Broker;
 use metadata::{Command, Image, LakeTable};
 use protocol::ids::TopicId;
 use tiering::LakeError::{self, Refused};
-use tiering::layout;
+use tiering::layout::{self, OrderedFileName};
+use tiering::store::{ListedObject, Store};
+
+/// Cleaning looks at the newest days until it has seen so many files. The sweep for orphan files looks at all.
+const CLEANED_FILES: usize = 20_000;
+/// It opens only those files of several partitions that are at most so much older than the newest.
+const CLEANED_SHARED_MS: i64 = 600_000;
 
 /// Creates a topic's table, or cleans the existing one, so that it may be written. An error names the topic, and is
 /// kept for `lipno lake status`.
@@ -77,6 +83,37 @@ async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(
     record::accepted(broker.metadata.propose(Command::CreateLakeTable { topic, table, location }).await)
 }
 
+/// The data files that an interrupted commit is likely to have left. Removes leftovers of interrupted puts on the way.
+async fn newest_data_files(
+    store: &Store,
+    image: &Image,
+    table: &LakeTable,
+) -> Result<Vec<ListedObject>, LakeError> {
+    let mut days = store.list(&layout::data_prefix(&table.location)).await?.folders;
+    days.sort();
+
+    let mut objects = Vec::new();
+    while objects.len() < CLEANED_FILES
+        && let Some(day) = days.pop()
+    {
+        for folder in store.list(&day).await?.folders {
+            // With saves, staged files may be those of a cluster that has taken over. The sweep removes them by their age.
+            if !image.saves.is_on {
+                store.sweep_staging(&folder).await?;
+            }
+            objects.extend(store.list_all(&folder).await?);
+        }
+    }
+
+    // A file of several partitions has the time of its conversion in its name, and only its footer has its offsets.
+    let shared_ms = |object: &ListedObject| {
+        OrderedFileName::parse(&object.path).filter(OrderedFileName::is_shared).map(|name| name.end)
+    };
+    let newest_ms = objects.iter().filter_map(shared_ms).max().unwrap_or(0);
+    objects.retain(|object| shared_ms(object).is_none_or(|at_ms| newest_ms - at_ms <= CLEANED_SHARED_MS));
+    Ok(objects)
+}
+
 /// Removes a table's files that reach past their partition's committed offset, and leftovers of interrupted puts.
 ///
 /// This is done only in a folder, where readers may use globs. In S3, listing all files would delay the first commit, and in a
@@ -97,18 +134,10 @@ pub(crate) async fn clean(
     let Some(_alone) = role::alone(broker, lake).await else { return Ok(()) };
 
     let mut uncommitted = Vec::new();
-    for day in store.list(&layout::data_prefix(&table.location)).await?.folders {
-        for folder in store.list(&day).await?.folders {
-            // With saves, staged files may be those of a cluster that has taken over. The sweep removes them by their age.
-            if !image.saves.is_on {
-                store.sweep_staging(&folder).await?;
-            }
-            for object in store.list_all(&folder).await? {
-                // False also for a file that a repair keeps, or whose offsets cannot be read.
-                if is_beyond(&store, table, &object.path).await {
-                    uncommitted.push(object);
-                }
-            }
+    for object in newest_data_files(&store, image, table).await? {
+        // False also for a file that a repair keeps, or whose offsets cannot be read.
+        if is_beyond(&store, table, &object.path).await {
+            uncommitted.push(object);
         }
     }
     if uncommitted.is_empty() {

@@ -1,8 +1,9 @@
 //! The lake write task: observes partitions, runs conversions and drives their tables' commits, as the machines decide.
 //!
 //! A *range* is offsets of one partition that are converted together; it is *cut* when its end is chosen. The *machines* decide
-//! and do no I/O: one cuts each partition's ranges, and one commits each table's. Files whose names are in `lake.held` are not
-//! removed as orphans. A *cold* topic deletes records from its disks once they are in its table.
+//! and do no I/O: one times each topic's rounds, one cuts each partition's ranges, and one commits each table's. Files whose
+//! names are in `lake.held` are not removed as orphans. A *cold* topic deletes records from its disks once they are in its
+//! table.
 //!
 //! A *version* is a new state of a table's Iceberg metadata. The table's *record* in Raft names the current one, and
 //! has each partition's next offset. A *term* is this broker's permit to commit; Raft refuses an old one.
@@ -15,13 +16,16 @@
 //! Spawned by `service::start` and stopped by `LakeService::stop`.
 
 mod poll;
+mod quiet;
 mod tables;
 
 use super::commits::{self, CommitStanding, TableCommits, write_rows};
-use super::conversions::{ConversionJob, WriteReport, discard, is_disk_full, send};
+use super::conversions::{ConversionJob, WriteReport, discard, send};
+use super::loans::{DuePartition, LoanDesk};
 use super::machine::commit::{self, CommitPiece};
+use super::machine::round::RoundMachine;
 use super::machine::upload::{Action, Event, ProposalOutcome, UploadedRange};
-use super::part::PartitionUpload;
+use super::part::{PartitionUpload, Pending, partitions_of};
 use super::watch::PartitionWatch;
 use crate::table::commit::FilesGone;
 use crate::table::commit::propose::propose;
@@ -32,19 +36,24 @@ use crate::table::{role, version_hint};
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
 use metadata::Image;
-use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
-use std::collections::{BTreeMap, VecDeque};
+use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict};
 use tiering::crash_points;
+use tiering::pool::JobSlot;
 use tiering::usage::LakeJob;
 use tiering::write::convert::ConvertedRange;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 /// The most versions that are stored at once. They share the cost of syncing the disk.
-const WRITES_AT_ONCE: usize = 256;
+const WRITES_AT_ONCE: usize = 64;
+/// A converted range waits so long for the others of its round, or for a commit interval if that is less.
+const GATHER_MS: i64 = 2_000;
+/// A smaller range mostly waits for the store, which a further thread does not help.
+const SPARE_BYTES_MIN: u64 = 1 << 20;
 /// The most reports of finished work that are queued for the task.
 const REPORTS_MAX: usize = 4_096;
 
@@ -89,9 +98,14 @@ struct WriteTask {
     watch: PartitionWatch,
     /// Partitions with something to do.
     parts: BTreeMap<TopicPartition, PartitionUpload>,
-    /// Since when each topic has records that its table lacks. All its partitions are cut at once, so that quiet ones share
-    /// files.
-    since_ms: BTreeMap<TopicId, i64>,
+    polls: poll::PollCount,
+    /// The topics whose records wait. All partitions of one are cut at once, so that quiet ones share files.
+    rounds: BTreeMap<TopicId, RoundMachine>,
+    /// The topics for which the other brokers are yet to be asked, and how many questions are under way.
+    to_borrow: BTreeSet<TopicId>,
+    borrows: usize,
+    /// What is yet to be told to the owners of tables.
+    reminders: BTreeMap<BrokerId, Vec<DuePartition>>,
     /// The cold partitions that get a new replica and have had their early commit for that, each with its partition epoch.
     moves: BTreeMap<TopicPartition, i32>,
     /// Ranges that wait for a slot of the pool; those in `tableless` wait for their table first.
@@ -99,12 +113,14 @@ struct WriteTask {
     tableless: BTreeMap<TopicId, Vec<DueRange>>,
     /// Topics that need an empty table, as of the last poll.
     missing: VecDeque<Arc<TopicEntry>>,
+    /// Since when each poll has found many new topics.
+    yields_since_ms: Option<i64>,
     /// The disk of the lake's folder is nearly full, and that has been reported.
     is_paused: bool,
     tables: BTreeMap<TopicId, TableState>,
     /// How many of `tables` are `Asked`.
     asked: usize,
-    /// Tables that had a commit since the start.
+    /// Tables whose commits are under way.
     commits: BTreeMap<TopicId, TableCommits>,
     reports: mpsc::Sender<WriteReport>,
     /// Limits the versions that are being stored to `WRITES_AT_ONCE`.
@@ -120,12 +136,14 @@ pub async fn run(
     broker: Arc<Broker>,
     lake: Arc<Lake>,
     stop: Arc<WriteStop>,
+    loans: Arc<LoanDesk>,
     fill_older_files: FillOlderFiles,
 ) {
     if !role::until_writer(&broker).await {
         return;
     }
     let _running = stop.running.lock().await;
+    let mut loan_requests = loans.requests.lock().await;
 
     let (reports, mut arrived) = mpsc::channel(REPORTS_MAX);
     let mut task = WriteTask {
@@ -134,11 +152,16 @@ pub async fn run(
         fill_older_files,
         watch: PartitionWatch::default(),
         parts: BTreeMap::new(),
-        since_ms: BTreeMap::new(),
+        polls: poll::PollCount::default(),
+        rounds: BTreeMap::new(),
+        to_borrow: BTreeSet::new(),
+        borrows: 0,
+        reminders: BTreeMap::new(),
         moves: BTreeMap::new(),
         waiting: VecDeque::new(),
         tableless: BTreeMap::new(),
         missing: VecDeque::new(),
+        yields_since_ms: None,
         is_paused: false,
         tables: BTreeMap::new(),
         asked: 0,
@@ -165,6 +188,7 @@ pub async fn run(
                 // Somebody waits for a commit, so poll at once.
                 () = task.broker.hurry.wait() => break,
                 Some(_) = task.effects.join_next(), if !task.effects.is_empty() => {}
+                Some(request) = loan_requests.recv() => task.take_loan_request(request),
                 Some(report) = arrived.recv() => {
                     task.take_report(report);
                     task.make_tables();
@@ -186,6 +210,9 @@ impl WriteTask {
             let Some(part) = self.parts.get_mut(&id) else { return };
             let mut actions = Vec::new();
             part.machine.on(now_ms, event, &mut actions);
+            if part.machine.has_rest() {
+                part.pending = Pending::UnderWay;
+            }
             for action in actions {
                 events.extend(self.act_upload(id, action));
             }
@@ -196,7 +223,7 @@ impl WriteTask {
     fn act_upload(&mut self, id: TopicPartition, action: Action) -> Option<Event> {
         let part = self.parts.get_mut(&id)?;
         match action {
-            Action::Sync => part.replica.request_sync(),
+            Action::Sync => part.source.replica()?.request_sync(),
             Action::Convert { start, to } => {
                 crash_points::reached(crash_points::CUT);
                 part.began = self.broker.clock.instant_now();
@@ -247,7 +274,35 @@ impl WriteTask {
         let piece = CommitPiece { partition, from, start: part.converted_start, to, file_holder: partition };
         match &mut self.shared {
             Some(pieces) => pieces.push(piece),
-            None => self.on_commit(id.topic, commit::Event::Add(vec![piece])),
+            None => self.gather(id.topic, vec![piece]),
+        }
+    }
+
+    /// Adds converted ranges to those that wait for the others of their round.
+    fn gather(&mut self, topic: TopicId, pieces: Vec<CommitPiece>) {
+        let interval_ms =
+            self.watch.topic(topic).map_or(0, |entry| entry.config.load().lake_commit_interval_ms);
+        let Some(table) = self.commits.get_mut(&topic) else { return };
+        if table.gathered.is_empty() {
+            table.gathered_until_ms = self.broker.clock.mono_ms() + interval_ms.min(GATHER_MS);
+        }
+
+        table.gathered.extend(pieces);
+        self.commit_gathered(topic);
+    }
+
+    /// Commits the gathered ranges once no other one of their table is being converted, or they have waited long enough.
+    fn commit_gathered(&mut self, topic: TopicId) {
+        let Some(table) = self.commits.get_mut(&topic).filter(|table| !table.gathered.is_empty()) else {
+            return;
+        };
+        // From the end, because ranges are converted in the order of their partitions.
+        let is_converting =
+            self.parts.range(partitions_of(topic)).rev().any(|(_, part)| part.machine.is_converting());
+
+        if !is_converting || self.broker.clock.mono_ms() >= table.gathered_until_ms {
+            let pieces = std::mem::take(&mut table.gathered);
+            self.on_commit(topic, commit::Event::Add(pieces));
         }
     }
 
@@ -266,7 +321,7 @@ impl WriteTask {
             piece.file_holder = holder.partition.0;
         }
         if pieces.len() == range_count {
-            return self.on_commit(holder.topic, commit::Event::Add(pieces));
+            return self.gather(holder.topic, pieces);
         }
 
         // Give up all ranges, because the file has rows that no machine expects any more.
@@ -301,7 +356,7 @@ impl WriteTask {
             let mut actions = Vec::new();
             table.machine.on(now_ms, event, &mut actions);
 
-            // Take over the committed version first, because the next one builds on it.
+            // First, because the next version replaces the stored one.
             self.publish(topic);
             for action in actions {
                 events.extend(self.act_commit(topic, action));
@@ -368,7 +423,6 @@ impl WriteTask {
     }
 
     /// Publishes the stored version for readers without a catalog, if it has become the current one.
-    /// `take_committed` then also makes it the base of the next version.
     fn publish(&mut self, topic: TopicId) {
         let image = self.broker.metadata.image();
         let Some(record) = image.lake.get(&topic) else { return };
@@ -397,7 +451,11 @@ impl WriteTask {
 
     fn take_report(&mut self, report: WriteReport) {
         match report {
-            WriteReport::Event(id, event) => self.on_upload(id, event),
+            WriteReport::Event(id, event) => {
+                self.on_upload(id, event);
+                self.commit_gathered(id.topic);
+            }
+            WriteReport::Borrowed { topics, ranges } => self.take_borrowed(topics, ranges),
             WriteReport::Converted(id, converted) => self.take_converted(id, converted),
             WriteReport::Shared(parts) => self.take_shared(parts),
             WriteReport::Written(topic, Ok(stored)) => {
@@ -415,6 +473,14 @@ impl WriteTask {
                     table.answered(answer);
                 }
                 self.on_commit(topic, commit::Event::Proposed(answer));
+                // The rest of a backlog does not wait for the next poll.
+                if self
+                    .parts
+                    .range(partitions_of(topic))
+                    .any(|(_, part)| part.machine.is_idle() && part.machine.has_rest())
+                {
+                    self.observe_topic(&self.broker.metadata.image(), topic, false);
+                }
             }
             WriteReport::Table(topic, result) => {
                 self.asked = self.asked.saturating_sub(1);
@@ -457,7 +523,7 @@ impl WriteTask {
     fn start_conversions(&mut self) {
         // Nothing is written while it is in doubt whether the lake is this cluster's.
         while !self.waiting.is_empty() && self.lake.findings.doubt().is_none() {
-            let Some(slot) = self.lake.pool.slot() else { return };
+            let Some(slot) = self.lake.pool.slot().or_else(|| self.spare_slot_for_next()) else { return };
             let is_full = self.is_full();
             let image = self.broker.metadata.image();
 
@@ -483,6 +549,10 @@ impl WriteTask {
             }
 
             if !job.is_empty() {
+                // Spare slots go to the ranges that wait, before any range is cut into pieces for them.
+                if self.waiting.is_empty() {
+                    job.take_spare_slots(&self.lake.pool, &image);
+                }
                 job.run(slot, &self.broker, &self.lake, &self.reports);
             } else if is_full {
                 return;
@@ -490,10 +560,18 @@ impl WriteTask {
         }
     }
 
+    /// A slot that gets only idle time, if the next range is large enough to keep a thread busy, and nobody waits for it.
+    fn spare_slot_for_next(&self) -> Option<JobSlot> {
+        let DueRange { id, start, to } = self.waiting.front()?;
+        let slot = self.lake.pool.spare_slot()?;
+        let bytes = self.parts.get(id)?.source.bytes(*start, *to, SPARE_BYTES_MIN);
+        (bytes >= SPARE_BYTES_MIN && !self.broker.hurry.has(id.topic)).then_some(slot)
+    }
+
     /// While the lake's disk is full, only cold topics on a full disk go on, because nothing else makes room for them.
     fn next_cut(&mut self, image: &Image, is_full: bool) -> Option<DueRange> {
         let is_cramped = |cut: &DueRange| {
-            self.parts.get(&cut.id).is_some_and(|part| is_disk_full(&self.broker, &part.replica))
+            self.parts.get(&cut.id).is_some_and(|part| part.source.is_disk_full(&self.broker))
         };
         let position = self
             .waiting

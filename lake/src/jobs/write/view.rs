@@ -31,7 +31,7 @@ pub fn view(
     // Count bytes only in the active segment, whose index is in memory; sealed segments are due whatever their size. A read error
     // is reported later, by the conversion.
     let pending_bytes = if sealed_end <= from {
-        replica.reader().available(from, readable_end, commit_bytes).unwrap_or(0)
+        replica.reader().available(from, readable_end, commit_bytes.max(config.lake_quiet_bytes)).unwrap_or(0)
     } else {
         0
     };

@@ -42,6 +42,8 @@ pub struct PartitionWatch {
     partitions: Vec<WatchedPartition>,
     /// Topics whose table has no version yet.
     missing: BTreeSet<TopicId>,
+    /// How many of them have come at the last poll.
+    newly_missing: usize,
     /// The smallest `lake.commit.interval.ms` of all topics.
     interval_ms: Option<i64>,
 }
@@ -77,6 +79,7 @@ impl PartitionWatch {
     /// changed, but not for a change of only their configs or tables.
     pub fn follow(&mut self, newest: &Arc<Image>, topics: &Topics) -> bool {
         self.missing.retain(|id| newest.lake.get(id).is_none_or(|table| table.metadata.is_empty()));
+        self.newly_missing = 0;
 
         // Not the newest image, because its topics and configs may not have reached the replicas yet.
         let shown = topics.shown();
@@ -97,7 +100,9 @@ impl PartitionWatch {
         }
 
         if !changed.is_empty() {
+            let missing_before = self.missing.len();
             self.renew(newest, topics, &changed);
+            self.newly_missing = self.missing.len().saturating_sub(missing_before);
         }
         topics_moved
     }
@@ -141,6 +146,10 @@ impl PartitionWatch {
     /// The topics whose table is still to be created.
     pub fn missing(&self) -> impl Iterator<Item = &Arc<TopicEntry>> {
         self.missing.iter().filter_map(|id| self.topic(*id))
+    }
+
+    pub fn newly_missing(&self) -> usize {
+        self.newly_missing
     }
 
     /// The partitions whose readable end has changed since their last report.

@@ -21,9 +21,10 @@ use crate::table::lake::Lake;
 use crate::table::names::{snapshot_id, uuid_text};
 use crate::table::pauses::CommitPause;
 use crate::table::removal::{door, evidence};
+use crate::table::state::versions::KnownVersion;
 use crate::table::{checks, columns, configs, fill};
 use lipno_broker::broker::Broker;
-use metadata::{Checked, LakeArranged, LakeTable};
+use metadata::{Checked, LakeArranged, LakeTable, QUIET_LEVEL};
 use objects::{find_removed, load, store_all};
 pub use others::StoredSideVersion;
 use others::{SideChange, SideTables};
@@ -33,26 +34,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Refused};
 use tiering::columns::Columns;
-use tiering::iceberg::commit::{CommitBase, CommitInput, manifests_to_merge};
+use tiering::iceberg::commit::{CommitBase, CommitInput, MetadataObject, manifests_to_merge};
 use tiering::iceberg::manifest::{DataFile, EntryStatus};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::iceberg::schema::ids_in;
 use tiering::import::committed_files;
 use tiering::store::Store;
 use tiering::write::convert::AttemptedPaths;
-use tiering::{Reason, read};
+use tiering::{Reason, layout, read};
 
 /// Why a version is not stored whose data files went into a place that was not the lake. Its rows are converted again.
 #[derive(Debug, thiserror::Error)]
 #[error("its new data files are not in the lake")]
 pub(crate) struct FilesGone;
 
-/// A table's state as of a version.
-#[derive(Clone)]
-pub struct CachedVersion {
-    pub metadata: String,
-    pub base: Arc<CommitBase>,
-}
+/// A stored version is kept in memory for this long, plus two commit intervals.
+const KNOWN_MS: i64 = 5_000;
 
 /// The input for storing a new version of a table.
 pub struct VersionInput {
@@ -62,8 +59,6 @@ pub struct VersionInput {
     pub attempts: AttemptedPaths,
     pub topic: TopicId,
     pub name: Arc<str>,
-    /// The state after the last commit, if it is cached.
-    pub known: Option<CachedVersion>,
     /// The next offset of each partition that gets new rows.
     pub ends: BTreeMap<i32, i64>,
     /// The data files to add. Those in the folder of `<table>_log` go into that table. The same holds for `removed`.
@@ -144,24 +139,35 @@ pub async fn write(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTableV
     Ok(stored)
 }
 
-/// The state of the version that the record names: the cached one if it is still that, else from the store.
-async fn current_base(input: &VersionInput, table: &LakeTable) -> Result<Arc<CommitBase>, LakeError> {
+/// The state of the version that the record names. An append takes it from memory if this broker has stored it.
+async fn current_base(lake: &Lake, input: &VersionInput, table: &LakeTable) -> Result<CommitBase, LakeError> {
+    let is_append = input.removed.is_empty() && !input.is_overwrite;
     // Check that the metadata file still exists, or retention would delete records whose rows are in an unreadable table.
-    if let Some(known) = &input.known
-        && known.metadata == table.metadata
-        && !input.store.is_gone(&known.metadata).await.unwrap_or(true)
+    if is_append
+        && let Some(known) = lake.versions.get(input.topic, &table.metadata)
+        && !input.store.is_gone(&table.metadata).await.unwrap_or(true)
+        && let Some(base) = known.into_base(input.store.uri(&table.metadata))
     {
-        return Ok(known.base.clone());
+        return Ok(base);
     }
 
-    Ok(Arc::new(load(&input.store, &input.broker, input.topic, &input.name, table).await?))
+    load(&input.store, &input.broker, input.topic, &input.name, table).await
+}
+
+/// Keeps a stored version in memory until the table's next commit is long overdue.
+fn remember(broker: &Broker, lake: &Lake, topic: TopicId, metadata: &MetadataObject, next: &CommitBase) {
+    // A table that was only created may wait for its first rows for ever.
+    let Some(entry) = broker.topics.by_id(topic).filter(|_| !next.manifests.is_empty()) else { return };
+    let kept_ms = entry.config.load().lake_quiet_interval_ms.saturating_mul(2).saturating_add(KNOWN_MS);
+    let until_ms = broker.clock.mono_ms().saturating_add(kept_ms);
+    lake.versions.put(topic, KnownVersion::new(metadata, next, until_ms));
 }
 
 /// Stores the next version of the table, and of its dead letters and `<table>_log` if they change.
 async fn store_version(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTableVersion, LakeError> {
     let image = input.broker.metadata.image();
     let table = image.lake.get(&input.topic).ok_or_else(|| Refused("the table was deleted".into()))?;
-    let base = current_base(&input, table).await?;
+    let base = Arc::new(current_base(lake, &input, table).await?);
 
     let side_tables = SideTables {
         broker: &input.broker,
@@ -226,6 +232,9 @@ async fn store_version(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTa
         layout: configs::layout_to_commit(&input.broker, input.topic, &columns.settled(&settled)),
         // `store_all` sets this if it is time to cut the history of snapshots.
         root: None,
+        may_compress: lake.is_in_s3()
+            && input.broker.config.lake.compresses_metadata
+            && image.supports(QUIET_LEVEL),
     };
 
     let dead_change = SideChange { files: input.dead, removed: input.dead_removed };
@@ -233,6 +242,11 @@ async fn store_version(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTa
     let log = side_tables.log(copies, &addition).await?;
     let (metadata, next) = store_all(&input.store, &input.attempts, base, addition).await?;
     let arranged = side_tables.arranged(&next.table, log).await?;
+    if layout::is_gzip_metadata_file(&metadata.path) {
+        // An older release could not read the table.
+        columns::raise(&input.broker, QUIET_LEVEL).await?;
+    }
+    remember(&input.broker, lake, input.topic, &metadata, &next);
 
     Ok(StoredTableVersion {
         base: table.version,
@@ -267,9 +281,9 @@ async fn settled(
         columns.living().filter(|column| column.is_open).map(|column| column.id).collect();
     for file in added {
         drop_lacking(&mut open, columns, file);
-        if open.is_empty() {
-            return Ok(open);
-        }
+    }
+    if open.is_empty() {
+        return Ok(open);
     }
 
     // One manifest at a time, so that no more are read once each column is lacking somewhere.

@@ -7,14 +7,18 @@ use metadata::LakeTable;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::LakeError::{self, Conflict, Damaged};
+use tiering::LakeError::{self, Conflict};
 use tiering::iceberg::commit::{CommitBase, CommitInput, MetadataObject, PreparedCommit, append};
-use tiering::iceberg::manifest::{self, EntryStatus, ManifestEntry};
+use tiering::iceberg::expire::ChainCut;
+use tiering::iceberg::gzip;
+use tiering::iceberg::manifest::ManifestEntry;
 use tiering::iceberg::metadata::TableMetadata;
+use tiering::iceberg::root::{RootPlan, TableAtCut};
+use tiering::iceberg::twins::Twin;
 use tiering::store::Store;
 use tiering::usage::LakeJob;
 use tiering::write::convert::AttemptedPaths;
-use tiering::{Reason, crash_points, read};
+use tiering::{crash_points, layout, read};
 
 /// Reads the version that the table's record in Raft names; a table without a commit begins empty.
 pub(crate) async fn load(
@@ -40,42 +44,105 @@ pub(crate) async fn load(
     Ok(CommitBase { table, metadata_uri: Some(store.uri(&record.metadata)), manifests })
 }
 
-/// Builds the next version's manifests, manifest list and metadata file in memory. It runs on a blocking thread,
-/// because a table with many snapshots takes milliseconds and clients should not wait for that.
-async fn build(base: Arc<CommitBase>, addition: Arc<CommitInput>) -> Result<PreparedCommit, LakeError> {
+/// Does work on a blocking thread, because a table with many snapshots takes milliseconds and clients should not wait for that.
+async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, LakeError> {
     let job = LakeJob::current();
-    let built = tokio::task::spawn_blocking(move || job.during(|| append(&base, &addition))).await;
-    built.map_err(LakeError::retry)?.map_err(LakeError::damaged)
+    tokio::task::spawn_blocking(move || job.during(work)).await.map_err(LakeError::retry)
 }
 
-/// Builds a version and stores its objects, each after those that it names. Returns its metadata file and its state.
+/// Builds the next version's manifests, manifest list and metadata file in memory.
+async fn build(base: Arc<CommitBase>, addition: Arc<CommitInput>) -> Result<PreparedCommit, LakeError> {
+    aside(move || append(&base, &addition)).await?.map_err(LakeError::damaged)
+}
+
+/// Stores the objects of one version.
+struct ObjectWriter<'a> {
+    store: &'a Store,
+    attempts: &'a AttemptedPaths,
+    /// The objects that were stored.
+    paths: Vec<String>,
+}
+
+impl ObjectWriter<'_> {
+    async fn write(&mut self, MetadataObject { path, mut bytes }: MetadataObject) -> Result<(), LakeError> {
+        if layout::is_gzip_metadata_file(&path) {
+            bytes = aside(move || gzip::compress(&bytes)).await?;
+        }
+
+        // A name in `attempts` is safe from the sweep for orphan files, so it goes there before its object exists.
+        self.attempts.lock().push(path.clone());
+        let written = self.store.write(&path, vec![bytes]).await;
+        written.map_err(|e| LakeError::at(format_args!("storing {path}"), e))?;
+        crash_points::reached(step_of(&path));
+        self.paths.push(path);
+        Ok(())
+    }
+
+    /// Reads what the table had where its history is cut, and stores the twins of its large manifests.
+    async fn state_at_cut(
+        &mut self,
+        base: &Arc<CommitBase>,
+        addition: &Arc<CommitInput>,
+        cut: ChainCut,
+    ) -> Result<TableAtCut, LakeError> {
+        let (mut at_cut, twinless) = read::state_at_cut(self.store, &base.table, cut).await?;
+
+        for (number, twin) in at_cut.twins.iter_mut().enumerate() {
+            let bytes = read::fetch(self.store, &twin.manifest.path).await?;
+            self.write(MetadataObject { path: twin.rename(addition, number), bytes }).await?;
+        }
+
+        // One at a time, because parsed entries take much memory.
+        for original in twinless {
+            let number = at_cut.twins.len();
+            let entries = read::entries(self.store, vec![original.path.clone()]).await?;
+            let entries = entries.into_values().next().unwrap_or_default();
+            let base = base.clone();
+            let addition = addition.clone();
+
+            let made = aside(move || Twin::new(&original, entries, &base.table, &addition, number)).await?;
+            let (twin, object) = made.map_err(LakeError::damaged)?;
+            self.write(object).await?;
+            at_cut.twins.push(twin);
+        }
+        Ok(at_cut)
+    }
+}
+
+/// Builds a version and stores its objects, each after those that it names. Returns its plain metadata file and its state.
 pub(crate) async fn store_all(
     store: &Arc<Store>,
     attempts: &AttemptedPaths,
     base: Arc<CommitBase>,
     addition: CommitInput,
 ) -> Result<(MetadataObject, CommitBase), LakeError> {
+    let mut writer = ObjectWriter { store, attempts, paths: Vec::new() };
     let addition = Arc::new(addition);
     let mut built = build(base.clone(), addition.clone()).await?;
+
     // It is time to cut the history. Build again with a root: one snapshot that adds all files which the table had at the cut.
     if let Some(cut) = built.cut {
-        let root = Some(read::root(store, &base.table, cut).await);
+        let at_cut = writer.state_at_cut(&base, &addition, cut).await;
+        if let Err(e) = &at_cut {
+            // Do not fail the commit over history that may never be read. The history begins later, and the next commit tries
+            // again.
+            tracing::warn!(
+                "lake: {}: snapshot {} cannot be read, so readers of changes cannot begin there: {e}",
+                base.table.location,
+                cut.snapshot_id
+            );
+        }
+        let root = Some(RootPlan { cut, at_cut: at_cut.ok() });
         built = build(base, Arc::new(CommitInput { root, ..Arc::unwrap_or_clone(addition) })).await?;
     }
 
     let PreparedCommit { objects, metadata, next, .. } = built;
-    let mut paths = Vec::with_capacity(objects.len() + 1);
     for object in objects.into_iter().chain([metadata.clone()]) {
-        // A name in `attempts` is safe from the sweep for orphan files, so it goes there before its object exists.
-        attempts.lock().push(object.path.clone());
-        let written = store.write(&object.path, vec![object.bytes]).await;
-        written.map_err(|e| LakeError::at(format_args!("storing {}", object.path), e))?;
-        crash_points::reached(step_of(&object.path));
-        paths.push(object.path);
+        writer.write(object).await?;
     }
 
     // In a folder the objects are synced together, before the version is proposed.
-    let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+    let paths: Vec<&str> = writer.paths.iter().map(String::as_str).collect();
     store
         .make_durable(&paths)
         .await
@@ -91,33 +158,11 @@ pub(super) async fn find_removed(
     removed: &BTreeSet<String>,
     merged: &mut BTreeMap<String, Vec<ManifestEntry>>,
 ) -> Result<(), LakeError> {
-    if removed.is_empty() {
-        return Ok(());
-    }
-
-    let is_removed =
-        |entry: &&ManifestEntry| entry.status != EntryStatus::Deleted && removed.contains(&entry.file.path);
-    let mut missing = removed.len();
-    for manifest in &base.manifests {
-        let entries = match merged.get(&manifest.path) {
-            Some(entries) => entries.clone(),
-            None => {
-                let bytes = read::fetch(store, &manifest.path).await?;
-                manifest::read(&bytes).map_err(|e| Damaged(Reason::of(e).at(&manifest.path)))?
-            }
-        };
-
-        let found = entries.iter().filter(is_removed).count();
-        missing = missing.saturating_sub(found);
-        if found > 0 {
-            merged.insert(manifest.path.clone(), entries);
+    match read::find_files(store, &base.manifests, removed, merged).await? {
+        0 => Ok(()),
+        missing => {
+            Err(Conflict(format!("{missing} of the files to replace are no longer in the table").into()))
         }
-    }
-
-    if missing > 0 {
-        Err(Conflict(format!("{missing} of the files to replace are no longer in the table").into()))
-    } else {
-        Ok(())
     }
 }
 

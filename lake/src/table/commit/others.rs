@@ -133,6 +133,7 @@ impl SideTables<'_> {
             columns: Columns::default(),
             layout: None,
             merged,
+            may_compress: false,
             // Whether older rows now have column values that their former files lacked.
             completes: addition.is_overwrite && !base.manifests.is_empty(),
             ..addition.clone()

@@ -21,6 +21,9 @@ use tiering::pool::StopFlag;
 use tiering::store::{ListedObject, Store};
 use wrong::Rule;
 
+/// The most that S3 takes in one request.
+const REMOVED_AT_ONCE: usize = 1_000;
+
 /// Whether the lake may have versions of this table that no save tells of.
 fn may_be_forked(image: &Image, table: &LakeTable) -> bool {
     // A table is unverified after a recovery or a restore, which may have taken it back. A drill (a trial restore) and a cluster
@@ -151,6 +154,10 @@ impl<'a> TableRemoval<'a> {
     /// Removes objects for good, but moves those to `lost+found/` whose rows a restore has abandoned.
     pub async fn remove(&self, objects: Vec<ListedObject>, stop: &StopFlag) -> Result<(), LakeError> {
         let store = self.lake.store()?;
+        if self.history.is_none() && !store.is_folder() {
+            return self.remove_in_bulk(&store, &objects, stop).await;
+        }
+
         let mut denial = None;
         for object in objects {
             if stop.is_set() {
@@ -164,6 +171,24 @@ impl<'a> TableRemoval<'a> {
             }
         }
         denial.map_or(Ok(()), Err)
+    }
+
+    /// A bucket removes many objects in one request, and needs no sync.
+    async fn remove_in_bulk(
+        &self,
+        store: &Store,
+        objects: &[ListedObject],
+        stop: &StopFlag,
+    ) -> Result<(), LakeError> {
+        for some in objects.chunks(REMOVED_AT_ONCE) {
+            if stop.is_set() {
+                return Err(Stopped);
+            }
+
+            let evidence = evidence::recent(self.broker, self.lake).await?;
+            store.delete_all(&evidence, some.iter().map(|object| object.path.clone()).collect()).await?;
+        }
+        Ok(())
     }
 
     /// Whether an object may have rows that a restore has abandoned, and is not in `lost+found/` in full yet.

@@ -35,6 +35,12 @@ impl VersionCopies {
         }
     }
 
+    /// Whether this broker has copied an earlier version of the table, and not this one.
+    pub async fn is_known_behind(&self, location: &str, version: u64) -> bool {
+        let Some(table_lock) = self.0.lock().get(location).cloned() else { return false };
+        (1..version).contains(&*table_lock.lock().await)
+    }
+
     /// Copies a version, unless a later one has been. If it fails, the next commit or `catch_up` does it again. `evidence` is
     /// awaited only to remove old copies.
     pub async fn copy(

@@ -8,3 +8,4 @@ pub(crate) mod lost;
 pub(crate) mod pauses;
 pub(crate) mod schemas;
 pub(crate) mod tallies;
+pub(crate) mod versions;

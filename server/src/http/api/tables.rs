@@ -26,6 +26,7 @@ use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::LakeError::{self, Damaged, Retry};
+use tiering::iceberg::gzip;
 use tiering::layout::table_name;
 use tiering::read::METADATA_BYTES_MAX;
 use tiering::store::{AwsEnvironment, ClientStoreProperties, StoreError, bucket_of};
@@ -156,7 +157,9 @@ impl Tables for LakeTables {
         let path =
             store.path_of(&table.metadata_location).ok_or_else(|| Damaged("it is not in the lake".into()))?;
         let found = store.get(&path, METADATA_BYTES_MAX).await?;
-        found.ok_or_else(|| Damaged(format!("{} is missing", table.metadata_location).into()))
+        let stored =
+            found.ok_or_else(|| Damaged(format!("{} is missing", table.metadata_location).into()))?;
+        gzip::plain(stored).map_err(|e| Damaged(format!("{}: {e}", table.metadata_location).into()))
     }
 
     async fn load_live(&self, table: &Listed) -> Result<(String, Bytes), LakeError> {

@@ -122,6 +122,8 @@ class Proxy:
         self.trouble = None
         # Called with the method and the path of each request, which waits until it returns.
         self.before: Callable[[str, str], None] = lambda *_: None
+        # Called with the method, the path, and the bytes in both directions of each request that the store has answered.
+        self.after: Callable[[str, str, int, int], None] = lambda *_: None
         # Answers in the store's place, unless it gives `None`.
         self.rule: Callable[[Request], Answer] = lambda _: None
         self.signed_by = signed_by
@@ -161,6 +163,7 @@ class Proxy:
                 answer = upstream.getresponse()
                 data = answer.read()
                 upstream.close()
+                proxy.after(self.command, self.path, len(body), len(data))
                 if kind == "500-after":
                     return self.say(500)
                 if kind == "hang":
@@ -194,6 +197,8 @@ class Proxy:
 
         class Server(ThreadingHTTPServer):
             daemon_threads = True
+            # A broker opens many connections at once, and one that overflows the queue waits for a second.
+            request_queue_size = 512
 
             def handle_error(self, *_):
                 # A client that was killed in the middle of a request.

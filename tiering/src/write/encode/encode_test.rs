@@ -166,7 +166,7 @@ fn files_are_like_those_of_the_library() {
         }
         ours.end_group().unwrap();
         ours.file.finish().unwrap();
-        let ours = Bytes::from(std::mem::take(ours.file.inner_mut()).into_parts().concat());
+        let ours = Bytes::from(std::mem::take(ours.file.inner_mut()).into_parts().unwrap().concat());
         let theirs = Bytes::from(theirs.into_inner().unwrap());
 
         assert_eq!(read(open(&ours), &all), all, "seed {seed}");

@@ -31,10 +31,25 @@ use storage::read::Chunk;
 
 /// A range with up to this many log bytes may go into a shared file.
 pub const RANGE_BYTES_MAX: u64 = 256 << 10;
-/// A shared file needs at least this many ranges. Fewer get a file each, which suits readers of one partition better.
+/// So many small ranges always share a file. Fewer do only if they are tiny, because merges make larger files of one partition,
+/// and its readers need no others.
 pub const RANGES_MIN: usize = 8;
 /// A shared file takes no further batch once it has this many rows.
 const ROWS_MAX: usize = 32_768;
+
+/// The size below which ranges of a table share a file, given the log bytes of those that are due. 0 if none do.
+pub fn sharing_limit(range_bytes: impl Iterator<Item = u64> + Clone, quiet_bytes: u64) -> u64 {
+    let count_below = |limit: u64| range_bytes.clone().filter(|bytes| *bytes < limit).count();
+    let tiny_bytes = quiet_bytes / RANGES_MIN as u64;
+
+    if count_below(quiet_bytes) >= RANGES_MIN {
+        quiet_bytes
+    } else if count_below(tiny_bytes) >= 2 {
+        tiny_bytes
+    } else {
+        0
+    }
+}
 
 /// What became of the ranges that were offered for one shared file.
 #[derive(Debug, Default)]

@@ -11,8 +11,7 @@
 //! Called by table maintenance and by rebuilds, on a thread of the pool.
 
 use super::{
-    FILE_BYTES_MAX, PartitionSpan, RANGES, coalesce_spans, footer_pair, format_spans, select_span_rows,
-    spans_of_footer,
+    PartitionSpan, RANGES, coalesce_spans, footer_pair, format_spans, select_span_rows, spans_of_footer,
 };
 use crate::cold::rows::{ALL_OFFSETS, RowSums, SUMS_DIFFER};
 use crate::columns::Columns;
@@ -21,14 +20,17 @@ use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
 use crate::layout::{Day, OrderedFileName, SHARED};
 use crate::pool::StopFlag;
-use crate::rewrite::compact::{BATCH_ROWS, CompactError, MERGE_AT, NamedFile, size_class};
-use crate::store::{Store, StoreError};
+use crate::rewrite::compact::{
+    BATCH_ROWS, CompactError, MERGE_AT, NamedFile, OpenedInput, input_groups, open_input, size_class,
+};
+use crate::store::Store;
 use crate::write::convert::AttemptedPaths;
 use crate::write::parquet::{DROPPED, DataFileBuilder, FinishedFile, batch_rows};
 use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use ::parquet::errors::ParquetError;
 use ::parquet::file::reader::ChunkReader;
 use arrow_array::RecordBatch;
+use futures::future::try_join_all;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,6 +42,8 @@ const ROWS_BYTES_MAX: usize = 192 << 20;
 /// Single-partition files below this size go into shared ones, if at least `PARTITIONS_MIN` partitions have such files.
 const SMALL_BYTES: i64 = 64 << 10;
 const PARTITIONS_MIN: usize = 64;
+/// Neighbouring files of a partition also go into shared ones if they have less than this together, and cannot grow.
+const STRAY_BYTES: i64 = 1 << 20;
 /// The most files that one merge reads.
 const FILES_MAX: usize = 2_048;
 
@@ -60,11 +64,15 @@ pub fn plan(
     may_share: bool,
 ) -> Option<Vec<NamedFile>> {
     for (key, mut candidates) in group_small_files(files, excluded) {
-        let unshared = candidates.iter().filter(|named| !named.name.is_shared());
+        let unshared =
+            candidates.iter().filter(|named| !named.name.is_shared() && named.file.bytes < SMALL_BYTES);
         let partitions: BTreeSet<i32> = unshared.map(|named| named.name.partition).collect();
-        if !may_share || partitions.len() < PARTITIONS_MIN {
-            candidates.retain(|named| named.name.is_shared());
-        }
+        let takes_all = may_share && partitions.len() >= PARTITIONS_MIN;
+        let has_shared = files.iter().any(|named| named.name.is_shared() && named.name.day == key.day);
+        let strays = if may_share && has_shared { strays(files, key.day, today) } else { BTreeSet::new() };
+        candidates.retain(|NamedFile { name, file }| {
+            name.is_shared() || (takes_all && file.bytes < SMALL_BYTES) || strays.contains(file.path.as_str())
+        });
         candidates.sort_by_key(|named| (named.name.base, named.name.partition));
 
         // For a past day all sizes merge together; otherwise a file is rewritten once per size class. Each class is `MERGE_AT`
@@ -81,6 +89,28 @@ pub fn plan(
     None
 }
 
+/// The URIs of a day's small files that no merge within their partitions can make large, because the offsets next to them are in
+/// shared files.
+fn strays(files: &[NamedFile], day: Day, today: Day) -> BTreeSet<&str> {
+    let mut own =
+        Vec::from_iter(files.iter().filter(|named| named.name.day == day && !named.name.is_shared()));
+    own.sort_by_key(|named| (named.name.partition, named.name.base));
+
+    let mut strays = BTreeSet::new();
+    for partition in own.chunk_by(|left, right| left.name.partition == right.name.partition) {
+        let mut runs = partition.chunk_by(|earlier, later| earlier.name.end == later.name.base);
+        if day >= today {
+            // The next commit may continue the last one.
+            runs.next_back();
+        }
+
+        let small_runs =
+            runs.filter(|run| run.iter().map(|named| named.file.bytes).sum::<i64>() < STRAY_BYTES);
+        strays.extend(small_runs.flatten().map(|named| named.file.path.as_str()));
+    }
+    strays
+}
+
 fn group_small_files<'a>(
     files: &'a [NamedFile],
     excluded: &BTreeSet<String>,
@@ -88,7 +118,7 @@ fn group_small_files<'a>(
     let mut groups: BTreeMap<MergeKey, Vec<&NamedFile>> = BTreeMap::new();
     for named in files {
         let NamedFile { name, file } = named;
-        let bytes_limit = if name.is_shared() { FULL_BYTES } else { SMALL_BYTES };
+        let bytes_limit = if name.is_shared() { FULL_BYTES } else { STRAY_BYTES };
         if file.bytes < bytes_limit && !excluded.contains(&file.path) {
             let key = MergeKey { day: name.day, field_ids: file.value_counts.keys().copied().collect() };
             groups.entry(key).or_default().push(named);
@@ -190,28 +220,30 @@ async fn read_inputs(
 ) -> Result<MergeInput, CompactError> {
     let mut all = MergeInput::default();
     let mut memory_bytes = 0;
-    for NamedFile { file, .. } in inputs {
-        if stop.is_set() {
-            return Err(CompactError::Stopped);
+    for group in input_groups(inputs) {
+        let opened = try_join_all(group.iter().map(|file| open_input(store, file, None, stop))).await?;
+        for (file, OpenedInput { path, input }) in group.into_iter().zip(opened) {
+            if stop.is_set() {
+                return Err(CompactError::Stopped);
+            }
+
+            let rows = match decode_span_rows(input, &path, |_| true) {
+                Err(CompactError::Mixed(_)) => continue,
+                result => result?,
+            };
+            // `joined` unites the schemas of both footers, and gives `None` if the rows were decoded in different ways.
+            let Some(provenance) = rows.provenance.joined(all.provenance.as_ref()) else { continue };
+
+            memory_bytes += rows.batches.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
+            if memory_bytes > ROWS_BYTES_MAX {
+                return Err(CompactError::Large(path));
+            }
+
+            all.provenance = Some(provenance);
+            all.spans.extend(rows.spans);
+            all.batches.extend(rows.batches);
+            all.uris.insert(file.path.clone());
         }
-
-        let path = store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
-        let rows = match read_span_rows(store, &path, |_| true).await {
-            Err(CompactError::Mixed(_)) => continue,
-            result => result?,
-        };
-        // `joined` unites the schemas of both footers, and gives `None` if the rows were decoded in different ways.
-        let Some(provenance) = rows.provenance.joined(all.provenance.as_ref()) else { continue };
-
-        memory_bytes += rows.batches.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
-        if memory_bytes > ROWS_BYTES_MAX {
-            return Err(CompactError::Large(path));
-        }
-
-        all.provenance = Some(provenance);
-        all.spans.extend(rows.spans);
-        all.batches.extend(rows.batches);
-        all.uris.insert(file.path.clone());
     }
     Ok(all)
 }
@@ -227,11 +259,11 @@ pub async fn extract(
     random: u32,
     attempts: &AttemptedPaths,
 ) -> Result<DataFile, CompactError> {
-    let path = store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
+    let OpenedInput { path, input } = open_input(store, file, None, &StopFlag::default()).await?;
     let is_wanted = |span: &PartitionSpan| {
         span.partition == name.partition && name.base <= span.base && span.end <= name.end
     };
-    let rows = read_span_rows(store, &path, is_wanted).await?;
+    let rows = decode_span_rows(input, &path, is_wanted)?;
 
     let write_error = |error| CompactError::Parquet(path.clone(), error);
     let columns = columns.only(|column| rows.field_ids.contains(&column.id));
@@ -270,24 +302,6 @@ struct SpanRows {
     spans: Vec<PartitionSpan>,
     provenance: Provenance,
     field_ids: BTreeSet<i32>,
-}
-
-async fn read_span_rows(
-    store: &Store,
-    path: &str,
-    is_wanted: impl Fn(&PartitionSpan) -> bool,
-) -> Result<SpanRows, CompactError> {
-    if let Some(local) = store.local_path(path) {
-        let file = std::fs::File::open(&local).map_err(|source| match source.kind() {
-            std::io::ErrorKind::NotFound => CompactError::Gone(path.to_string()),
-            _ => StoreError::Io { path: path.to_string(), source }.into(),
-        })?;
-        decode_span_rows(file, path, is_wanted)
-    } else {
-        let bytes = store.get(path, FILE_BYTES_MAX).await?;
-        let bytes = bytes.ok_or_else(|| CompactError::Gone(path.to_string()))?;
-        decode_span_rows(bytes, path, is_wanted)
-    }
 }
 
 /// Decodes the wanted ranges of a Parquet file. It fails with `Mixed` if the file cannot be part of a shared one.

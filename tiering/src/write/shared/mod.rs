@@ -11,7 +11,7 @@
 mod convert;
 mod merge;
 
-pub use convert::{RANGE_BYTES_MAX, RANGES_MIN, SharedConversion, convert_many};
+pub use convert::{RANGE_BYTES_MAX, RANGES_MIN, SharedConversion, convert_many, sharing_limit};
 pub use merge::{MergedFile, extract, merge, plan};
 
 use crate::store::{Store, StoreError};

@@ -166,6 +166,15 @@ impl UploadMachine {
         matches!(self.state, State::Idle | State::Syncing { .. })
     }
 
+    /// Whether a range that was cut is not wholly committed yet, because it is large or has failed.
+    pub fn has_rest(&self) -> bool {
+        self.goal > self.committed.unwrap_or(i64::MIN)
+    }
+
+    pub fn is_converting(&self) -> bool {
+        self.state == State::Pending
+    }
+
     /// First offset that is not in the lake.
     pub fn next(&self, log_start: i64) -> i64 {
         self.committed.unwrap_or(log_start).max(log_start)

@@ -1,66 +1,73 @@
-//! The lake write task's poll: shows each partition to its upload machine, and drops the state that is no longer needed.
+//! The lake write task's poll: shows topics and partitions to their machines, and drops the state that is no longer needed.
 //!
-//! A partition's *upload machine* decides when to *cut* a range, that is, to choose offsets to convert. A table's *commit
-//! machine* commits those. `lake.held` keeps uncommitted files from being removed as orphans, a version's metadata under
-//! `METADATA_PARTITION`.
+//! A topic's *round machine* decides when its waiting records are due. A partition's *upload machine* then *cuts* a range, that
+//! is, chooses offsets to convert. A table's *commit machine* commits those. `lake.held` keeps uncommitted files from being
+//! removed as orphans, a version's metadata under `METADATA_PARTITION`.
+//!
+//! Invariant: a partition that only waits costs next to nothing, except in a *thorough* poll, which looks at all.
 
 use super::WriteTask;
 use crate::jobs::write::commits::TableCommits;
+use crate::jobs::write::loans::{self, DuePartition};
 use crate::jobs::write::machine::commit;
+use crate::jobs::write::machine::round::{RoundStep, RoundView};
 use crate::jobs::write::machine::upload::{Event, PartitionView};
-use crate::jobs::write::part::{PartitionUpload, cold_move_epoch, wait_ms};
-use crate::jobs::write::view::{has_new, view};
+use crate::jobs::write::part::{PartitionUpload, Pending, cold_move_epoch, partitions_of};
+use crate::jobs::write::view::has_new;
 use crate::table::progress::committed;
 use crate::table::record;
 use crate::table::state::held::METADATA_PARTITION;
-use lipno_broker::replicas::Replica;
 use metadata::Image;
+use metadata::lake::owners;
 use protocol::ids::{TopicId, TopicPartition};
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Bounds of the poll interval, which is a tenth of the shortest `lake.commit.interval.ms`.
 const POLL_MS_MIN: i64 = 50;
 const POLL_MS_MAX: i64 = 1_000;
-/// A table's state stays in memory for this long, plus two commit intervals, after its last commit.
-const KNOWN_MS: i64 = 5_000;
-/// The state of idle tables is kept only while at most this many tables have state.
-const KNOWN_MAX: usize = 1_000;
+/// One in so many polls is thorough, and so many in a row after topics have changed.
+const THOROUGH_POLLS: u64 = 10;
+/// The longest wait for a table's first rows, because a user may be looking for them.
+const FIRST_MS: i64 = 5_000;
 
-/// What one poll has learned about the partitions.
+/// Counts polls, and tells which are thorough.
 #[derive(Default)]
-struct PollFindings {
-    /// Partitions whose state is kept even if their machine is idle.
-    with_work: BTreeSet<TopicPartition>,
-    /// Topics with new records for which no conversion is under way.
-    waiting: BTreeSet<TopicId>,
-    /// Topics whose records are to wait no longer.
-    due: BTreeSet<TopicId>,
+pub(super) struct PollCount {
+    number: u64,
+    thorough_until: u64,
+}
+
+impl PollCount {
+    fn next_is_thorough(&mut self, have_topics_changed: bool) -> bool {
+        self.number += 1;
+        // A new leader's replica confirms its epoch a little after the metadata has changed.
+        if have_topics_changed {
+            self.thorough_until = self.number + THOROUGH_POLLS;
+        }
+        self.number <= self.thorough_until || self.number.is_multiple_of(THOROUGH_POLLS)
+    }
 }
 
 impl WriteTask {
-    /// Polls the partitions that have work; returns the milliseconds until the next poll.
+    /// Polls the topics that have work; returns the milliseconds until the next poll.
     pub(super) fn observe_all(&mut self) -> i64 {
         let image = self.broker.metadata.image();
         // Brings the set of watched partitions up to date. True if topics came, went or changed.
-        if self.watch.follow(&image, &self.broker.topics) {
-            self.tables.retain(|id, _| self.broker.topics.by_id(*id).is_some());
+        let have_topics_changed = self.watch.follow(&image, &self.broker.topics);
+        if have_topics_changed {
+            self.tables
+                .retain(|id, _| self.watch.topic(*id).is_some() || self.broker.topics.by_id(*id).is_some());
         }
-        let shortest_interval_ms = self.watch.interval_ms().unwrap_or(i64::MAX).min(POLL_MS_MAX * 10);
-        // The partitions whose readable end has moved since the last poll.
-        for replica in self.watch.news() {
-            self.track_partition(&image, replica);
-        }
+        let is_thorough = self.polls.next_is_thorough(have_topics_changed);
+        self.take_news(&image);
 
-        let now_ms = self.broker.clock.now().mono_ms;
-        let mut findings = PollFindings::default();
-        let partitions: Vec<TopicPartition> = self.parts.keys().copied().collect();
-        for id in partitions {
-            self.observe_partition(&image, id, now_ms, &mut findings);
+        let topics =
+            BTreeSet::from_iter(self.parts.keys().map(|id| id.topic).chain(self.rounds.keys().copied()));
+        for topic in topics {
+            self.observe_topic(&image, topic, is_thorough);
         }
-        // `since_ms` has when each topic's records began to wait, and `moves` the reassignments that had their early
-        // commit.
-        self.since_ms.retain(|topic, _| findings.waiting.contains(topic) && !findings.due.contains(topic));
+        self.talk_to_others(&image);
+        // `moves` has the reassignments that had their early commit.
         self.moves.retain(|id, _| cold_move_epoch(&image, *id).is_some());
 
         // Give new topics an empty table, and retry the tables that ranges wait for.
@@ -68,84 +75,140 @@ impl WriteTask {
         self.make_tables();
         self.ask_again();
         self.tick_commits(&image);
+        self.forget_finished();
 
-        self.parts.retain(|id, part| {
-            let stays = findings.with_work.contains(id) || !part.machine.is_idle();
-            if !stays {
-                self.lake.held.release(*id);
-            }
-            stays
-        });
-        self.forget_quiet_tables(shortest_interval_ms);
-
-        (shortest_interval_ms / 10).clamp(POLL_MS_MIN, POLL_MS_MAX)
+        (self.watch.interval_ms().unwrap_or(i64::MAX) / 10).clamp(POLL_MS_MIN, POLL_MS_MAX)
     }
 
-    /// Shows a partition's offsets to its upload machine, which may then cut a range.
-    fn observe_partition(
+    /// Notes the partitions whose readable end has moved, and gives a machine to those that need one.
+    pub(super) fn take_news(&mut self, image: &Image) {
+        for replica in self.watch.news() {
+            if let Some(part) = self.parts.get_mut(&replica.id) {
+                part.has_news = true;
+                continue;
+            }
+
+            let committed = committed(image, replica.id);
+            if has_new(&replica, committed) {
+                let id = replica.id;
+                self.parts
+                    .insert(id, PartitionUpload::new(replica, committed, self.broker.clock.instant_now()));
+            }
+        }
+    }
+
+    /// Decides whether a topic's records are due, and shows its partitions to their upload machines.
+    pub(super) fn observe_topic(&mut self, image: &Image, topic: TopicId, is_thorough: bool) {
+        let mut views = self.look_at_partitions(image, topic, is_thorough);
+        let mut round_view = self.round_view(image, topic);
+        // A new replica of a topic with tiered storage begins at the table's end. So such a move gets one early commit.
+        for id in views.keys().filter(|id| self.parts.get(id).is_some_and(PartitionUpload::is_waiting)) {
+            round_view.is_urgent |=
+                cold_move_epoch(image, *id).is_some_and(|epoch| self.moves.insert(*id, epoch) != Some(epoch));
+        }
+
+        let is_due = self.step_round(image, topic, &round_view) == RoundStep::Cut;
+        if is_due && !is_thorough {
+            views = self.look_at_partitions(image, topic, true);
+        }
+        for (id, view) in views {
+            // Without an interval to wait out, the machine cuts at once. Otherwise it does so only for the size of a range.
+            let interval_ms = if is_due { 0 } else { i64::MAX };
+            self.on_upload(id, Event::Observe(PartitionView { interval_ms, ..view }));
+        }
+    }
+
+    fn step_round(&mut self, image: &Image, topic: TopicId, view: &RoundView) -> RoundStep {
+        let now_ms = self.broker.clock.mono_ms();
+        let mut round = self.rounds.remove(&topic).unwrap_or_default();
+        let mut step = round.step(now_ms, view);
+        if step == RoundStep::Borrow && self.lenders(image, topic).is_empty() {
+            round.borrowed();
+            step = round.step(now_ms, view);
+        }
+        if !round.is_idle() {
+            self.rounds.insert(topic, round);
+        }
+
+        match step {
+            RoundStep::Borrow => drop(self.to_borrow.insert(topic)),
+            RoundStep::Remind => {
+                let waiting = self.parts.range(partitions_of(topic)).find(|(_, part)| part.is_waiting());
+                if let Some(((id, part), owner)) = waiting.zip(owners::owner(image, topic)) {
+                    let due = DuePartition { id: *id, committed: part.machine.committed() };
+                    self.reminders.entry(owner).or_default().push(due);
+                }
+            }
+            RoundStep::Wait | RoundStep::Cut => {}
+        }
+        step
+    }
+
+    /// Brings what is known of a topic's partitions up to date: of all, or of those that may have changed. Returns the views of
+    /// those whose machines have something to decide.
+    pub(super) fn look_at_partitions(
         &mut self,
         image: &Image,
-        id: TopicPartition,
-        now_ms: i64,
-        findings: &mut PollFindings,
-    ) {
-        let Some(part) = self.parts.get_mut(&id) else { return };
-        // An idle partition takes over a new leader epoch, a new replica and other brokers' commits here. False if the
-        // replica has moved to another broker.
-        if !part.follow(image, self.broker.me, self.watch.topic(id.topic)) {
-            return;
+        topic: TopicId,
+        at_all: bool,
+    ) -> BTreeMap<TopicPartition, PartitionView> {
+        let now_ms = self.broker.clock.mono_ms();
+        let entry = self.watch.topic(topic);
+        let mut views = BTreeMap::new();
+
+        for (id, part) in self.parts.range_mut(partitions_of(topic)) {
+            if !at_all && !part.may_have_changed() {
+                continue;
+            }
+            if part.lent_to.take_if(|to| committed(image, *id) >= Some(*to)).is_some()
+                && let Some(round) = self.rounds.get_mut(&topic)
+            {
+                round.committed();
+            }
+            views.extend(part.look(image, self.broker.me, entry, now_ms).map(|view| (*id, view)));
         }
-        let Some(topic) = self.watch.topic(id.topic) else {
-            // Partitions of deleted or switched-off topics only finish the work in progress.
-            self.on_upload(id, Event::Observe(PartitionView::default()));
-            return;
-        };
+        views
+    }
 
-        let committed = committed(image, id);
-        let is_idle = part.machine.is_idle();
-        if is_idle && !has_new(&part.replica, committed) {
-            return;
-        }
+    /// Sums up a topic's partitions as they were last seen.
+    pub(super) fn round_view(&self, image: &Image, topic: TopicId) -> RoundView {
+        let Some(entry) = self.watch.topic(topic) else { return RoundView::default() };
+        let config = entry.config.load();
 
-        // It is kept even if another broker converts it, because that broker may die before it commits.
-        findings.with_work.insert(id);
-        // It has an epoch only while this broker is the one to convert it.
-        if is_idle && part.epoch.is_none() {
-            return;
-        }
-
-        // Makes a follower keep its new records in the page cache.
-        part.replica.note_conversion(now_ms);
-        let mut view = view(topic, &part.replica, part.epoch.is_some(), committed);
-        let since_ms = if is_idle {
-            findings.waiting.insert(id.topic);
-            *self.since_ms.entry(id.topic).or_insert(now_ms)
-        } else {
-            now_ms
-        };
-
-        // A new replica of a topic with tiered storage begins at the table's end. So such a move gets one early commit, and its
-        // epoch is noted when it is first seen.
-        let move_epoch = cold_move_epoch(image, id).filter(|_| is_idle);
-        // Nor do records wait if their topic is deleted (closed), or if somebody waits for their commit (`hurry`).
-        let is_due = topic.is_closed
-            || move_epoch.is_some_and(|epoch| self.moves.insert(id, epoch) != Some(epoch))
-            || self.broker.hurry.has(id.topic)
-            || now_ms - since_ms >= wait_ms(image, id.topic, &view);
-        if is_due {
-            // With no interval to wait out, the machine may cut at once.
-            view.interval_ms = 0;
-            findings.due.insert(id.topic);
+        let mut is_waiting = false;
+        let mut is_quiet = true;
+        let mut has_own_work = false;
+        let mut quiet_bytes = 0;
+        for (_, part) in self.parts.range(partitions_of(topic)) {
+            is_waiting |= part.is_waiting();
+            match part.pending {
+                Pending::Quiet { bytes } => quiet_bytes += bytes,
+                Pending::Much => is_quiet = false,
+                Pending::UnderWay => has_own_work = true,
+                Pending::Nothing | Pending::Elsewhere => {}
+            }
         }
 
-        self.on_upload(id, Event::Observe(view));
+        let has_rows = image.lake.get(&topic).is_some_and(|table| !table.offsets.is_empty());
+        let longest_ms = if has_rows { i64::MAX } else { FIRST_MS };
+        RoundView {
+            is_waiting,
+            is_quiet,
+            can_lend: is_waiting && is_quiet && !has_own_work && quiet_bytes <= loans::TOPIC_BYTES_MAX,
+            // A closed topic is deleted, and goes once its table has all records.
+            is_urgent: is_waiting && (entry.is_closed || self.broker.hurry.has(topic)),
+            interval_ms: config.lake_commit_interval_ms.min(longest_ms),
+            quiet_interval_ms: config.lake_quiet_interval_ms.min(longest_ms),
+            role: self.role_in(image, topic, &config),
+        }
     }
 
     /// Lets the busy commit machines retry, and tells those whose table was lost and has begun again, in a new generation.
     fn tick_commits(&mut self, image: &Image) {
         let busy: Vec<TopicId> =
-            self.commits.iter().filter(|(_, table)| !table.machine.is_idle()).map(|(id, _)| *id).collect();
+            self.commits.iter().filter(|(_, table)| !table.is_idle()).map(|(id, _)| *id).collect();
         for topic in busy {
+            self.commit_gathered(topic);
             let generation = self.commits.get(&topic).and_then(TableCommits::generation);
             if record::is_past(image, topic, generation) {
                 self.on_commit(topic, commit::Event::Replaced);
@@ -154,32 +217,23 @@ impl WriteTask {
         }
     }
 
-    /// Drops the state of idle tables. It is read again for their next commit.
-    fn forget_quiet_tables(&mut self, interval_ms: i64) {
-        let busy: BTreeSet<TopicId> = self.parts.keys().map(|id| id.topic).collect();
-        let now_ms = self.broker.clock.now().mono_ms;
-        let has_room = self.commits.len() <= KNOWN_MAX;
+    /// Drops the state of the partitions and tables that have nothing to do.
+    fn forget_finished(&mut self) {
+        let lake = &self.lake;
+        self.parts.retain(|id, part| {
+            let stays = part.pending != Pending::Nothing || part.has_news || !part.machine.is_idle();
+            if !stays {
+                lake.held.release(*id);
+            }
+            stays
+        });
 
         self.commits.retain(|topic, table| {
-            if busy.contains(topic) || !table.machine.is_idle() {
-                table.busy_ms = now_ms;
-                return true;
+            if table.is_idle() {
+                lake.held.release(TopicPartition { topic: *topic, partition: METADATA_PARTITION });
             }
-
-            self.lake.held.release(TopicPartition { topic: *topic, partition: METADATA_PARTITION });
-            // A table that was only created is not kept while it waits for its first rows.
-            has_room && table.had_rows && now_ms - table.busy_ms < KNOWN_MS + 2 * interval_ms
+            !table.is_idle()
         });
-    }
-
-    /// Creates the machine for a partition that has new records and no machine yet.
-    fn track_partition(&mut self, image: &Image, replica: Arc<Replica>) {
-        let committed = committed(image, replica.id);
-        if has_new(&replica, committed) && !self.parts.contains_key(&replica.id) {
-            self.parts.insert(
-                replica.id,
-                PartitionUpload::new(replica, committed, self.broker.clock.instant_now()),
-            );
-        }
+        lake.versions.forget_old(self.broker.clock.mono_ms());
     }
 }

@@ -9,12 +9,13 @@ use crate::jobs::write::commits::TableCommits;
 use crate::jobs::write::conversions::{WriteReport, send};
 use crate::jobs::write::machine::commit;
 use crate::jobs::write::machine::upload::Event;
+use crate::jobs::write::part::partitions_of;
 use crate::jobs::write::ready::ready_table;
 use lipno_broker::lake::wants;
 use lipno_broker::topics::TopicEntry;
 use metadata::Image;
 use metadata::lake::owners;
-use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
+use protocol::ids::TopicId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tiering::LakeError;
@@ -27,10 +28,20 @@ const TABLE_RETRY_MS: i64 = 2_000;
 const TABLES_AT_ONCE: usize = 256;
 /// If more tables than this are missing, topics that already have records skip the empty first version.
 const MISSING_FEW: usize = 16;
+/// While a client creates many topics, their empty tables wait, but for this long at most.
+const YIELD_MS_MAX: i64 = 30_000;
 
 impl WriteTask {
     /// Chooses which of the topics without a table version get an empty one.
     pub(super) fn find_missing(&mut self, image: &Image) {
+        // Each table takes a few proposals and syncs, behind which the client's next topic would wait.
+        let now_ms = self.broker.clock.mono_ms();
+        if self.watch.newly_missing() <= MISSING_FEW {
+            self.yields_since_ms = None;
+        } else if now_ms - *self.yields_since_ms.get_or_insert(now_ms) < YIELD_MS_MAX {
+            return self.missing.clear();
+        }
+
         let mut missing: Vec<Arc<TopicEntry>> = self.watch.missing().cloned().collect();
         if missing.len() > MISSING_FEW {
             missing.retain(|topic| !self.has_rows(topic.id));
@@ -50,8 +61,7 @@ impl WriteTask {
     /// Whether rows of the topic are being converted, or soon will be.
     pub(super) fn has_rows(&self, topic: TopicId) -> bool {
         // `parts` has only the partitions with work to do.
-        let first = TopicPartition { topic, partition: PartitionIndex(0) };
-        self.parts.range(first..).next().is_some_and(|(id, _)| id.topic == topic)
+        self.parts.range(partitions_of(topic)).next().is_some()
     }
 
     /// Gives tables without rows their first version, which is empty.

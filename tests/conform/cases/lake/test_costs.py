@@ -1,0 +1,155 @@
+"""What quiet topics cost in a bucket, counted by a proxy before it, and that the savings change no rows."""
+
+import json
+from collections import Counter
+from collections.abc import Iterator
+
+import pytest
+from confluent_kafka import Consumer, TopicPartition
+from pyiceberg.table import StaticTable
+
+from cases.support import engines, s3
+from cases.support.broker import Broker, wait_for
+from cases.support.clients import confluent
+from cases.support.cold import COLD, QUICK, restore, wait_released
+from cases.support.context import Context
+from cases.support.lake_cluster import wait_for_writers
+from cases.support.lake_usage import (
+    CountingProxy,
+    JobUsage,
+    PartitionFeed,
+    SeenRequest,
+    compressed_table,
+    counted_minio,
+    replay_of_shared_files,
+)
+from cases.support.published import metric
+from cases.support.schemas import status
+from cases.support.topics import alter, create
+from cases.support.trickle import TopicGroup, brokers_of, create_group
+
+NO_UPKEEP = "lake.upkeep.interval.ms=3600000"
+ROUNDS = 4
+
+
+@pytest.fixture
+def store(context: Context) -> Iterator[CountingProxy]:
+    with counted_minio(context.values["minio"], context.work, 0) as counting:
+        yield counting
+
+
+def requests_of_commit(store: CountingProxy, feed: PartitionFeed) -> list[SeenRequest]:
+    """Those for the table's objects, up to its hint. Meanwhile nobody asks for the status, which reads the metadata."""
+    seen: list[SeenRequest] = []
+
+    def has_hint() -> bool:
+        seen.extend(request for request in store.take() if f"lipno/{feed.topic}/" in request.path)
+        return any(request.kind == "put" and request.path.endswith("version-hint.text") for request in seen)
+
+    store.take()
+    feed.send()
+    wait_for(lambda: f"the hint after {seen}", has_hint)
+    return seen
+
+
+@pytest.mark.case("lake costs: the requests of a small commit to a cold topic, brokers: {count}")
+@pytest.mark.needs("minio")
+@pytest.mark.parametrize("count", [1, 3])
+def test_small_commit(context: Context, store: CountingProxy, count: int) -> None:
+    context.allow_lost_connections()
+    with brokers_of(context.binary, context.work, count, [*store.settings, "lake.commit.interval.ms=1500", NO_UPKEEP]) as brokers:
+        wait_for_writers(brokers[0], list(range(1, count + 1)))
+        create_group(brokers, TopicGroup("t", 1, 6, 0, {"remote.storage.enable": "true"}))
+        feed = PartitionFeed(brokers[0], "t0", 6)
+
+        # The first ones also create the table, and read its hint.
+        rounds = [requests_of_commit(store, feed) for _ in range(1 + ROUNDS)][2:]
+        feed.commit()
+
+        # On a busy machine a round may fall apart into two commits, but what creeps in is in all of them.
+        counts = [Counter(request.kind for request in seen) for seen in rounds]
+        assert {"put": 6, "get": 1} in counts, rounds
+        assert status(brokers[0], "t0")["files"] < feed.rows / 2
+        assert sum(used["put"] for used in JobUsage.of(brokers).jobs.values()) >= 6 * ROUNDS
+
+        rows = engines.attached(brokers[0].http, s3.secret_of(brokers[0])).execute("SELECT n FROM lake.lipno.t0 ORDER BY n")
+        assert [n for (n,) in rows.fetchall()] == list(range(feed.rows))
+        assert brokers[0].lake_command("verify", "t0")["ok"]
+
+
+@pytest.mark.case("lake costs: a quiet table commits seldom, but not a busy one, and its live table is fresh")
+def test_rare_commits(context: Context) -> None:
+    with Broker(context.binary, context.work / "broker", ["lake.commit.interval.ms=100"]) as broker:
+        create(broker.bootstrap, "t", 3)
+        create(broker.bootstrap, "usual", 3)
+        feed = PartitionFeed(broker, "t", 3)
+        usual = PartitionFeed(broker, "usual", 3)
+        feed.commit()
+
+        alter(broker.bootstrap, "t", lake_commit_quiet_interval_ms="3600000")
+        usual.commit()
+        feed.send()
+        for _ in range(3):
+            usual.commit()
+        assert status(broker, "t")["rows"] == 3
+        assert engines.attached(broker.http).execute("SELECT count(*) FROM lake.lipno_live.t").fetchone() == (6,)
+
+        feed.commit(padding=300_000)
+
+
+@pytest.mark.case("lake costs: a replay fetches shared files once")
+@pytest.mark.needs("minio")
+def test_replay(context: Context, store: CountingProxy) -> None:
+    found = replay_of_shared_files(context.binary, context.work / "broker", store, partitions=16, commits=9)
+    assert found.fetched_bytes <= 1.5 * found.table_bytes, found
+
+
+@pytest.mark.case("lake costs: a search by time opens few of the shared files")
+@pytest.mark.needs("minio")
+def test_search_by_time(context: Context, store: CountingProxy) -> None:
+    with Broker(context.binary, context.work / "broker", [*store.settings, *QUICK, NO_UPKEEP]) as broker:
+        create(broker.bootstrap, "t", 4, **COLD)
+        feed = PartitionFeed(broker, "t", 4)
+        for _ in range(30):
+            feed.commit()
+        wait_released(broker, "t", feed.rows)
+        times = [record.timestamp for record in confluent.consume(broker.bootstrap, "t", 1)]
+
+        for offset in (0, 17, 29):
+            assert broker.stop() == 0
+            broker.start()
+            store.take()
+            consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "g"})
+            (found,) = consumer.offsets_for_times([TopicPartition("t", 0, times[offset])], 30)
+            consumer.close()
+            opened = {request.path for request in store.take() if request.path.endswith(".parquet")}
+            assert found.offset == offset and len(opened) <= 8, (offset, found, opened)
+
+
+@pytest.mark.case("lake costs: DuckDB, PyIceberg, a restart and a restore read compressed metadata")
+@pytest.mark.needs("minio")
+def test_compressed_metadata(context: Context, store: CountingProxy) -> None:
+    with Broker(context.binary, context.work / "broker", [*store.settings, *QUICK, NO_UPKEEP]) as broker:
+        feed = compressed_table(broker, **COLD)
+
+        def check() -> None:
+            table = engines.catalog(broker.http, **s3.own_of(broker)).load_table("lipno.t")
+            assert table.metadata_location.endswith(".gz.metadata.json")
+            by_file = StaticTable.from_metadata(table.metadata_location, s3.of_reader(store.port))
+            assert sorted(by_file.scan().to_arrow()["n"].to_pylist()) == list(range(feed.rows))
+
+            duckdb = engines.attached(broker.http, s3.secret_of(broker))
+            for relation in ("lake.lipno.t", "lake.lipno_live.t", f"iceberg_scan('{table.location()}')"):
+                count = f"SELECT count(DISTINCT n) FROM {relation}"
+                wait_for(relation, lambda count=count: duckdb.execute(count).fetchone() == (feed.rows,))
+            assert broker.lake_command("verify", "t")["ok"]
+
+        check()
+        wait_released(broker, "t", feed.rows)
+        broker.kill()
+        restore(broker)
+        broker.start()
+        feed.commit()
+        check()
+        assert [json.loads(record.value)["n"] for record in confluent.consume(broker.bootstrap, "t", 1)][:3] == [0, 1, 2]
+        assert metric(broker, "lipno_cold_read_bytes_total") > 0
