@@ -2,7 +2,7 @@
 //!
 //! `benches/macro` has the load generator and its options. Kafka needs Java 17 and, the first time, Maven.
 
-use crate::process::{check, run as call, target};
+use crate::process::{check, root, run as call, target};
 use crate::{conform, sql};
 use std::path::PathBuf;
 use std::process::Command;
@@ -45,14 +45,26 @@ pub fn compare(args: &[String]) -> Result<(), String> {
     load(&args.join(" "), &args)
 }
 
-/// Measures the lake with the engines of the client suite. `--beside` compares it with Kafka and a sink connector, and
-/// `--convert` with DuckDB.
+/// The benchmarks of the lake that have a flag of their own. Each is the script `lake_<name>` of the client suite.
+const LAKE_SCRIPTS: [&str; 5] = ["beside", "convert", "mix", "quiet", "scale"];
+
+/// Measures the lake with the clients and engines of the client suite.
 pub fn lake(args: &[String]) -> Result<(), String> {
-    let (which, args): (Vec<&String>, Vec<&String>) =
-        args.iter().partition(|a| *a == "--beside" || *a == "--convert");
-    let module =
-        format!("cases.scripts.lake_{}", which.first().map_or("speed", |flag| flag.trim_start_matches('-')));
-    check(conform::module(&module)?.arg("--broker").arg(broker()?).args(args))
+    let script_of =
+        |flag: &String| LAKE_SCRIPTS.into_iter().find(|name| flag.strip_prefix("--") == Some(name));
+    let script = args.iter().find_map(script_of).unwrap_or("speed");
+
+    let mut command = conform::module(&format!("cases.scripts.lake_{script}"))?;
+    command.arg("--broker").arg(broker()?);
+    if script == "scale" {
+        // With the features of the whole workspace, which the tests' build has already.
+        call("cargo", &["build", "--workspace", "--locked", "--example", "age"])?;
+        command.arg("--age").arg(target().join("debug/examples/age"));
+    }
+    if matches!(script, "mix" | "quiet" | "scale") {
+        command.arg("--minio").arg(conform::of_conda(&root().join("tests/conform"), "minio")?);
+    }
+    check(command.args(args.iter().filter(|flag| script_of(flag).is_none())))
 }
 
 fn suite(name: &str) -> Result<(), String> {

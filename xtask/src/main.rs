@@ -51,7 +51,7 @@ const USAGE: &str = "usage: cargo xtask <task>
   figures [SUITE...]  measures what the manual publishes; all suites take about two hours
   dist [--binary FILE] [--version VERSION] [--try]
                       tar ball, Debian package and container image; --try: installs and runs them
-  bench-lake [--beside | --convert] [--full] [--out FILE]
+  bench-lake [--beside | --convert | --mix | --quiet | --scale] [--full] [--out FILE]
                       how fresh the lake is, and what it costs";
 
 fn main() -> ExitCode {

@@ -235,7 +235,7 @@ def test_bounds(context: Context) -> None:
             began = time.monotonic()
             mib = growth(b, partial(arrange, b, "t", layout))
             table = status(b, "t")
-            context.note(f"{what}: {mib:.0f} MiB, {table['files']} files, {time.monotonic() - began:.0f} s")
+            context.note(f"{what}: {mib:.0f} MiB, {table['files']} files, {time.monotonic() - began:.0f} s, {cpu(b):.0f} CPU-s")
             expect(table["rows"], count)
             assert mib <= 256, mib
             if "id" in layout.values():
