@@ -4,11 +4,13 @@
 //! - Loads: `produce`, `fetch`, `crowd`, `transactions`, `members`, `compaction`, `lake`.
 //! - Rows: `records` and `scale` on one broker; `cluster`, `replicated` and `changes` on three; `security`, `bad_days`.
 //! - `compare` runs rows, `suites` says which are published, `results` keeps them and `report` shows them.
+//! - `bill` calculates the sizing page's table.
 //! - `wire`, `conn` and `tls` are the client; `system` and `probe` watch the machine.
 
 mod acls;
 mod admin;
 mod bad_days;
+mod bill;
 mod broker;
 mod changes;
 mod clock;

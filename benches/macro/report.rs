@@ -5,7 +5,7 @@
 //! - Every figure of a broker is in its suite's table, and one in which Lipno is behind is marked. Pages omit the machine's probes.
 
 use crate::results::{Figure, Results, median};
-use crate::suites;
+use crate::{bill, suites};
 use std::path::Path;
 
 /// In a page, a line `<!-- figures: SUITE -->` begins a generated part, and `END` ends it.
@@ -118,12 +118,13 @@ fn one_run(all: &[(&str, Results)]) -> Result<String, String> {
     Ok(format!("Commit {}, measured on {} on {}.\n", first.commit, first.date, first.machine))
 }
 
-/// The generated part of this name: a suite's table, `headlines`, or `run`, which says what was measured where.
+/// The generated part of this name: a suite's table, `headlines`, `bill`, or `run`, which says what was measured where.
 fn part(name: &str, all: &[(&str, Results)]) -> Result<String, String> {
     let suite =
         |name: &str| all.iter().find(|s| s.0 == name).map(|s| &s.1).ok_or(format!("no suite '{name}'"));
     match name {
         "run" => one_run(all),
+        "bill" => Ok(bill::table()),
         "headlines" => {
             let mut figures = Vec::new();
             for [name, row, mode, metric] in HEADLINES {

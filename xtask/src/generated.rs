@@ -29,7 +29,7 @@ fn rustfmt(text: &str) -> Result<String, String> {
 /// The pages of docs/reference, as `lipno reference` names them.
 const PAGES: [&str; 5] = ["configs", "metrics", "apis", "cli", "http"];
 /// The pages whose tables are made from benches/results.
-const WITH_FIGURES: [&str; 2] = ["README.md", "docs/reference/performance.md"];
+const WITH_FIGURES: [&str; 3] = ["README.md", "docs/reference/performance.md", "docs/operate/production.md"];
 
 /// Writes what is generated, or with `check` compares it with what is committed.
 pub fn run(check: bool) -> Result<(), String> {
