@@ -235,6 +235,11 @@ impl UploadMachine {
             return State::Idle;
         }
 
+        // The log's start has passed a range that failed. With a rest, the partition would take no part in the next round.
+        if self.goal <= from {
+            self.goal = i64::MIN;
+        }
+
         let since_ms = *self.pending_since_ms.get_or_insert(now_ms);
         if now_ms < self.not_before_ms {
             return State::Idle;
