@@ -7,6 +7,7 @@
 
 use super::cache::ColdFileCache;
 use super::index::{ColdFileEntry, ColdIndex, FilePiece, Probe};
+use super::search::SearchBounds;
 use crate::LakeError::{self, Damaged};
 use crate::iceberg::manifest::ManifestFile;
 use crate::iceberg::schema::SPEC_ID;
@@ -31,7 +32,7 @@ pub struct Period {
     index: Mutex<Weak<ColdIndex>>,
     /// Makes readers share one load. It has the index of an earlier version, which has read some footers already.
     loading: tokio::sync::Mutex<Option<Arc<ColdIndex>>>,
-    newest_ms: OnceLock<i64>,
+    bounds: OnceLock<SearchBounds>,
 }
 
 impl Period {
@@ -43,9 +44,9 @@ impl Period {
         self.index.lock().upgrade()
     }
 
-    /// The highest timestamp of its files, once it was loaded.
-    pub fn newest_ms(&self) -> Option<i64> {
-        self.newest_ms.get().copied()
+    /// Those of its files, once it was loaded.
+    pub fn bounds(&self) -> Option<SearchBounds> {
+        self.bounds.get().copied()
     }
 }
 
@@ -99,7 +100,7 @@ impl TableIndex {
                 listed: listed.iter().filter(|entry| days.contains(&entry.name.day.0)).cloned().collect(),
                 index: Mutex::default(),
                 loading: newest_of_days.and_then(|period| period.loaded()).into(),
-                newest_ms: OnceLock::new(),
+                bounds: OnceLock::new(),
                 days,
             };
 
@@ -136,7 +137,7 @@ impl TableIndex {
                 of_period.filter_map(|file| ColdFileEntry::of(store, file, self.rest_id)).map(Arc::new),
             );
         }
-        period.newest_ms.get_or_init(|| entries.iter().map(|entry| entry.newest_ms).max().unwrap_or(-1));
+        period.bounds.get_or_init(|| SearchBounds::of(entries.iter().map(Arc::as_ref)));
 
         let index = Arc::new(ColdIndex::of_entries(entries, before.take().as_deref()));
         *period.index.lock() = Arc::downgrade(&index);

@@ -35,5 +35,5 @@ pub use file::ColdFile;
 pub use index::{ColdFileEntry, ColdIndex, FilePiece};
 pub use proof::{ComparedLog, ReadLog, check_replacement, check_same, check_sums, prove};
 pub use reseal::reseal;
-pub use search::{TimeHit, TimeQuery, TimeSearch};
+pub use search::{SearchBounds, TimeQuery, TimeSearch};
 pub(crate) use sparse::{FetchedBytes, SparseFile};

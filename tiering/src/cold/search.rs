@@ -2,6 +2,8 @@
 //!
 //! A manifest has each file's highest timestamp, and bounds of its offsets and append times. Those of a *shared* file are over
 //! all of its partitions, and only its footer says which offsets it has of one.
+//!
+//! Invariant: append times only decide which file is opened first. They go back after a clock was far ahead.
 
 use super::cache::ColdFileCache;
 use super::consume::RecordTime;
@@ -9,7 +11,6 @@ use super::index::{ColdFileEntry, ColdIndex, FilePiece, IndexedFile};
 use crate::LakeError;
 use crate::store::Store;
 use futures::future::try_join_all;
-use std::sync::Arc;
 
 /// The first file is opened alone. Each next step opens twice as many, up to this number.
 const OPENED_AT_ONCE_MAX: usize = 16;
@@ -23,10 +24,21 @@ pub enum TimeQuery {
     Newest,
 }
 
-/// The best record so far.
-pub struct TimeHit {
-    pub record: RecordTime,
-    pub file: Arc<ColdFileEntry>,
+/// What the manifests tell a search about some files.
+#[derive(Clone, Copy, Debug)]
+pub struct SearchBounds {
+    newest_ms: i64,
+    lowest_offset: i64,
+}
+
+impl SearchBounds {
+    pub fn of<'a>(files: impl IntoIterator<Item = &'a ColdFileEntry>) -> SearchBounds {
+        let of_none = SearchBounds { newest_ms: -1, lowest_offset: i64::MAX };
+        files.into_iter().fold(of_none, |bounds, file| SearchBounds {
+            newest_ms: bounds.newest_ms.max(file.newest_ms),
+            lowest_offset: bounds.lowest_offset.min(*file.offsets.start()),
+        })
+    }
 }
 
 impl TimeQuery {
@@ -38,24 +50,22 @@ impl TimeQuery {
     }
 
     /// Whether a record is a better answer than `best`.
-    pub fn prefers(self, record: &RecordTime, best: Option<&TimeHit>) -> bool {
-        let Some(TimeHit { record: best, .. }) = best else { return record.timestamp >= self.oldest_ms() };
+    pub fn prefers(self, record: &RecordTime, best: Option<&RecordTime>) -> bool {
+        let Some(best) = best else { return record.timestamp >= self.oldest_ms() };
         match self {
             TimeQuery::Since(since_ms) => record.timestamp >= since_ms && record.offset < best.offset,
             TimeQuery::Newest => (record.timestamp, best.offset) > (best.timestamp, record.offset),
         }
     }
 
-    /// Whether a file may have a better answer than `best`.
-    pub fn needs(self, file: &ColdFileEntry, best: Option<&TimeHit>) -> bool {
-        let may_have = file.newest_ms >= self.oldest_ms();
-        let Some(best) = best else { return may_have };
-        let TimeQuery::Since(_) = self else { return file.newest_ms >= best.record.timestamp };
-
-        // In a partition, later rows have later append times, unless a clock was far ahead. Then the offsets disagree.
-        let is_later = file.appended_ms.start() > best.file.appended_ms.end()
-            && file.offsets.end() >= best.file.offsets.end();
-        may_have && *file.offsets.start() < best.record.offset && !(file.name.is_shared() && is_later)
+    /// Whether files with these bounds may have a better answer than `best`.
+    pub fn needs(self, bounds: SearchBounds, best: Option<&RecordTime>) -> bool {
+        let may_have = bounds.newest_ms >= self.oldest_ms();
+        match (self, best) {
+            (_, None) => may_have,
+            (TimeQuery::Since(_), Some(best)) => may_have && bounds.lowest_offset < best.offset,
+            (TimeQuery::Newest, Some(best)) => bounds.newest_ms >= best.timestamp,
+        }
     }
 }
 
@@ -85,9 +95,9 @@ impl TimeSearch {
         &mut self,
         store: &Store,
         files: &ColdFileCache,
-        best: Option<&TimeHit>,
+        best: Option<&RecordTime>,
     ) -> Result<Option<Vec<FilePiece>>, LakeError> {
-        self.unopened.retain(|file| self.query.needs(file.entry(), best));
+        self.unopened.retain(|file| self.query.needs(SearchBounds::of([file.entry()]), best));
         if self.unopened.is_empty() {
             return Ok(None);
         }

@@ -33,7 +33,7 @@ use std::time::Duration;
 use tiering::LakeError::{self, Damaged, Retry, Stopped};
 use tiering::Reason;
 use tiering::cold::{
-    self, ColdFileEntry, FilePiece, RebuiltBatches, RecordTime, TimeHit, TimeQuery, TimeSearch,
+    self, ColdFileEntry, FilePiece, RebuiltBatches, RecordTime, SearchBounds, TimeQuery, TimeSearch,
 };
 use tiering::store::Store;
 use tiering::usage::LakeJob;
@@ -73,7 +73,7 @@ struct PartitionSearch {
     id: TopicPartition,
     offsets: Range<i64>,
     query: TimeQuery,
-    best: Option<TimeHit>,
+    best: Option<RecordTime>,
 }
 
 /// The broker's way to read tables. Its references are weak, because the broker owns it.
@@ -401,7 +401,7 @@ impl TableReader {
         }
 
         let timed = |RecordTime { offset, timestamp, epoch }| Timed { offset, timestamp, epoch };
-        Ok(search.best.map(|best| timed(best.record)))
+        Ok(search.best.map(timed))
     }
 
     /// Searches the files that may have the answer, the most promising first.
@@ -417,13 +417,11 @@ impl TableReader {
         }
 
         for period in periods {
-            let oldest_ms = match (search.query, &search.best) {
-                // Later days have later offsets.
-                (TimeQuery::Since(_), Some(_)) => break,
-                (TimeQuery::Newest, Some(best)) => best.record.timestamp,
-                (query, None) => query.oldest_ms(),
-            };
-            if period.newest_ms().is_some_and(|newest_ms| newest_ms < oldest_ms) {
+            let is_first = |best: &RecordTime| best.offset <= search.offsets.start;
+            if matches!(search.query, TimeQuery::Since(_)) && search.best.as_ref().is_some_and(is_first) {
+                break;
+            }
+            if period.bounds().is_some_and(|bounds| !search.query.needs(bounds, search.best.as_ref())) {
                 continue;
             }
 
@@ -445,10 +443,9 @@ impl TableReader {
     ) -> Result<(), LakeError> {
         let is_first_wanted = matches!(query, TimeQuery::Since(_));
         for piece in pieces {
-            let end =
-                best.as_ref().filter(|_| is_first_wanted).map_or(offsets.end, |best| best.record.offset);
+            let end = best.as_ref().filter(|_| is_first_wanted).map_or(offsets.end, |best| best.offset);
             let has_offsets = piece.span.rows > 0 && piece.span.base < end && offsets.start < piece.span.end;
-            if !has_offsets || !query.needs(&piece.entry, best.as_ref()) {
+            if !has_offsets || !query.needs(SearchBounds::of([&*piece.entry]), best.as_ref()) {
                 continue;
             }
 
@@ -456,7 +453,7 @@ impl TableReader {
             let mut visit_record = |record: RecordTime| {
                 let is_better = query.prefers(&record, best.as_ref());
                 if is_better {
-                    *best = Some(TimeHit { record, file: piece.entry.clone() });
+                    *best = Some(record);
                 }
                 !(is_better && is_first_wanted)
             };

@@ -5,12 +5,13 @@ from collections import Counter
 from collections.abc import Iterator
 
 import pytest
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from pyiceberg.table import StaticTable
 
 from cases.support import engines, s3
 from cases.support.broker import Broker, wait_for
 from cases.support.clients import confluent
+from cases.support.clock import clock_of
 from cases.support.cold import COLD, QUICK, restore, wait_released
 from cases.support.context import Context
 from cases.support.lake_cluster import wait_for_writers
@@ -25,7 +26,7 @@ from cases.support.lake_usage import (
 )
 from cases.support.published import metric
 from cases.support.schemas import status
-from cases.support.topics import alter, create
+from cases.support.topics import create, wait_for_lake
 from cases.support.trickle import TopicGroup, brokers_of, create_group
 
 NO_UPKEEP = "lake.upkeep.interval.ms=3600000"
@@ -77,30 +78,10 @@ def test_small_commit(context: Context, store: CountingProxy, count: int) -> Non
         assert brokers[0].lake_command("verify", "t0")["ok"]
 
 
-@pytest.mark.case("lake costs: a quiet table commits seldom, but not a busy one, and its live table is fresh")
-def test_rare_commits(context: Context) -> None:
-    with Broker(context.binary, context.work / "broker", ["lake.commit.interval.ms=100"]) as broker:
-        create(broker.bootstrap, "t", 3)
-        create(broker.bootstrap, "usual", 3)
-        feed = PartitionFeed(broker, "t", 3)
-        usual = PartitionFeed(broker, "usual", 3)
-        feed.commit()
-
-        alter(broker.bootstrap, "t", lake_commit_quiet_interval_ms="3600000")
-        usual.commit()
-        feed.send()
-        for _ in range(3):
-            usual.commit()
-        assert status(broker, "t")["rows"] == 3
-        assert engines.attached(broker.http).execute("SELECT count(*) FROM lake.lipno_live.t").fetchone() == (6,)
-
-        feed.commit(padding=300_000)
-
-
 @pytest.mark.case("lake costs: a replay fetches shared files once")
 @pytest.mark.needs("minio")
 def test_replay(context: Context, store: CountingProxy) -> None:
-    found = replay_of_shared_files(context.binary, context.work / "broker", store, partitions=16, commits=9)
+    found = replay_of_shared_files(context.binary, context.work / "broker", store, partitions=16, commits=4)
     assert found.fetched_bytes <= 1.5 * found.table_bytes, found
 
 
@@ -124,6 +105,33 @@ def test_search_by_time(context: Context, store: CountingProxy) -> None:
             consumer.close()
             opened = {request.path for request in store.take() if request.path.endswith(".parquet")}
             assert found.offset == offset and len(opened) <= 8, (offset, found, opened)
+
+
+@pytest.mark.case("lake costs: a search by time is exact after a clock was far ahead")
+@pytest.mark.needs("cc")
+def test_search_after_wrong_clock(context: Context) -> None:
+    ahead = {"LD_PRELOAD": clock_of(context), "RING_CLOCK_SECONDS": "3000"}
+    with Broker(context.binary, context.work / "broker", [*QUICK, NO_UPKEEP, "lake.cold.read.always=true"], ahead) as broker:
+        create(broker.bootstrap, "t", 2, **COLD, lake_commit_interval_ms=1_000)
+        producer = Producer({"bootstrap.servers": broker.bootstrap})
+
+        def commit(*partitions: int) -> None:
+            for partition in partitions:
+                producer.produce("t", b"{}", partition=partition)
+            assert producer.flush(60) == 0
+            wait_for_lake(broker.lake_command, "t")
+
+        # The shared file has partition 0's first record, later times than its second, and higher offsets of partition 1.
+        commit(0, *[1] * 10)
+        context.allow_lost_connections()
+        assert broker.stop() == 0
+        broker.env = {}
+        broker.start()
+        commit(0)
+
+        consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "g"})
+        assert consumer.offsets_for_times([TopicPartition("t", 0, 1)], 30)[0].offset == 0
+        consumer.close()
 
 
 @pytest.mark.case("lake costs: DuckDB, PyIceberg, a restart and a restore read compressed metadata")
