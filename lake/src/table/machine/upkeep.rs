@@ -4,12 +4,14 @@
 //! requests as a commit and reads each of its inputs, so in a bucket it waits until there is enough to merge.
 //!
 //! Invariants:
-//! - A table that has changed is swept within a 24th of `lake.orphan.age.ms`, and merged within `PASSES_MAX` passes.
+//! - A table that has changed is swept within an hour, and merged within `PASSES_MAX` passes.
 //! - Each table's data files are swept, and its past days merged, once in `lake.orphan.age.ms`.
 //! - What has failed or is unfinished is due in the next pass.
 
 /// A table is swept so often in `lake.orphan.age.ms` while it changes.
 const SWEEPS_PER_ORPHAN_AGE: i64 = 24;
+/// A sweep also removes old live files and metadata files, which wait for an hour whatever that age is.
+const SWEEP_PAUSE_MS_MAX: i64 = 3_600_000;
 /// In a bucket, merges are due once a table has grown by so many files or bytes, or has waited for so many passes.
 const GROWN_FILES: i64 = 32;
 const GROWN_BYTES: i64 = 2 << 20;
@@ -129,7 +131,7 @@ impl UpkeepPace {
         }
 
         let Some(depth) = plan.sweep else { return };
-        self.sweep_ms = now_ms.saturating_add(view.orphan_age_ms / SWEEPS_PER_ORPHAN_AGE);
+        self.sweep_ms = now_ms + (view.orphan_age_ms / SWEEPS_PER_ORPHAN_AGE).min(SWEEP_PAUSE_MS_MAX);
         let pause_ms = view.orphan_age_ms.min(end.next_delete_ms.unwrap_or(i64::MAX));
         // A table that is swept and not merged must keep its turn for the merges of past days.
         if plan.merges || end.next_delete_ms.is_some() {
@@ -189,6 +191,22 @@ mod tests {
         let all = plans(0, TRICKLE, i64::MAX, true);
         assert_eq!(passes_with(&all[..13], |plan| plan.merges), [0, 4, 8, 12]);
         assert_eq!(passes_with(&all[..13], |plan| plan.sweep == Some(SweepDepth::All)), [0, 6, 12]);
+    }
+
+    #[test]
+    fn a_long_orphan_age_does_not_put_sweeps_off() {
+        let view = UpkeepView {
+            now_ms: 0,
+            version: 1,
+            size: None,
+            orphan_age_ms: i64::MAX,
+            orphan_cycle: 0,
+            is_in_bucket: true,
+            has_state_table: false,
+        };
+        let mut pace = UpkeepPace::default();
+        pace.ended(&view, pace.plan(&view), UpkeepEnd { is_done: true, size: None, next_delete_ms: None });
+        assert!(pace.plan(&UpkeepView { now_ms: 6 * PASS_MS, version: 2, ..view }).sweep.is_some());
     }
 
     #[test]
