@@ -148,6 +148,8 @@ pub fn measured(
 
 fn produce_large(c: &Context<'_>, partitions: i32) -> Result<Vec<f64>, String> {
     let load = Load::batches(&format!("large-{partitions}"), partitions, 1_000_000, 1024);
+    // The pass before has deleted gigabytes, and freeing their blocks would stall this one.
+    system::calm(&c.shared()?.recipe.dir)?;
     let warm = Until { bytes: c.pick(2_000_000_000, 300_000_000), time: c.warm_up(6) };
     let (done, cpu) = measured(c, &load, warm, c.pick(2, 1), Until::bytes(c.pick(800_000_000, 600_000_000)))?;
     Ok(vec![cpu / done.gb(), done.mb_per_second(), done.latency.ms(50.0), done.latency.ms(99.0)])

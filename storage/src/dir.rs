@@ -180,6 +180,7 @@ pub struct LogDir<D: Disk> {
     placed: AtomicUsize,
     /// Bytes appended since the last checkpoint.
     appended: AtomicU64,
+    is_in_burst: AtomicBool,
     /// Those of them that nobody will sync before the checkpoint (`write.caching`).
     cached: AtomicU64,
     /// The cached bytes that the running checkpoint syncs.
@@ -222,6 +223,7 @@ impl<D: Disk> LogDir<D> {
             logs: Mutex::new(BTreeMap::new()),
             placed: AtomicUsize::new(0),
             appended: AtomicU64::new(0),
+            is_in_burst: AtomicBool::new(false),
             cached: AtomicU64::new(0),
             syncing: AtomicU64::new(0),
             capturing: Mutex::new(()),
@@ -306,6 +308,11 @@ impl<D: Disk> LogDir<D> {
     /// True while so many cached bytes wait for the disk that any other request to it may wait for seconds.
     pub fn is_backlogged(&self) -> bool {
         self.cached.load(Ordering::Relaxed) + self.syncing.load(Ordering::Relaxed) >= BACKLOG_BYTES
+    }
+
+    /// True while a checkpoint waits for the end of a burst of cached writes.
+    pub fn is_in_burst(&self) -> bool {
+        self.is_in_burst.load(Ordering::Relaxed)
     }
 
     /// Told of every append, so that a checkpoint comes after so many bytes.

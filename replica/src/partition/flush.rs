@@ -28,36 +28,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
     }
 
     fn upkeep(&self) -> Result<(), LogError> {
-        loop {
-            let plan = {
-                let mut s = self.state.lock();
-                if s.machine.is_offline() {
-                    return Ok(());
-                }
-                let need = !s.unready.is_empty() || s.no_space || s.copy.needs_file;
-                let plan = s.log.plan_upkeep(need);
-                plan.map(|p| p.with_producers(|| s.machine.producers.encode(&Aborted::default())))
-            };
-            let Some(plan) = plan else { return Ok(()) };
-            let done = plan.with_backlog(self.dir.is_backlogged()).run();
-            let (result, unready) = {
-                let mut s = self.state.lock();
-                let s = &mut *s;
-                let result = s.log.finish_upkeep(done);
-                if matches!(result, Ok(true)) {
-                    s.log.note_base_producers(s.machine.producers.encode(&Aborted::default()));
-                }
-                let ready = s.log.is_ready();
-                s.no_space = !ready && result.as_ref().is_err_and(LogError::is_full);
-                let mut wake = if ready || s.no_space { std::mem::take(&mut s.unready) } else { Vec::new() };
-                if ready && std::mem::take(&mut s.copy.needs_file) {
-                    wake.extend(s.fetcher.take());
-                }
-                (result, wake)
-            };
-            unready.iter().for_each(W::readable);
-            result.inspect_err(|e| self.dir.health.note(e))?;
-        }
+        self.run_upkeeps(self.dir.is_in_burst())
     }
 
     fn journal(&self, group: &mut Group) -> Result<Option<i64>, LogError> {
@@ -115,7 +86,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
 
     fn checkpoint(&self) -> Result<LogCheckpoint, LogError> {
         loop {
-            self.upkeep()?;
+            self.run_upkeeps(false)?;
             let taken = {
                 let mut s = self.state.lock();
                 let s = &mut *s;
@@ -152,6 +123,41 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
 }
 
 impl<D: Disk, W: Wake> Partition<D, W> {
+    /// Does the slow work that is due, until there is none.
+    fn run_upkeeps(&self, defers_seals: bool) -> Result<(), LogError> {
+        loop {
+            let plan = {
+                let mut s = self.state.lock();
+                if s.machine.is_offline() {
+                    return Ok(());
+                }
+                let need = !s.unready.is_empty() || s.no_space || s.copy.needs_file;
+                s.log.defer_seals(defers_seals);
+                let plan = s.log.plan_upkeep(need);
+                plan.map(|p| p.with_producers(|| s.machine.producers.encode(&Aborted::default())))
+            };
+            let Some(plan) = plan else { return Ok(()) };
+            let done = plan.with_backlog(self.dir.is_backlogged()).run();
+            let (result, unready) = {
+                let mut s = self.state.lock();
+                let s = &mut *s;
+                let result = s.log.finish_upkeep(done);
+                if matches!(result, Ok(true)) {
+                    s.log.note_base_producers(s.machine.producers.encode(&Aborted::default()));
+                }
+                let ready = s.log.is_ready();
+                s.no_space = !ready && result.as_ref().is_err_and(LogError::is_full);
+                let mut wake = if ready || s.no_space { std::mem::take(&mut s.unready) } else { Vec::new() };
+                if ready && std::mem::take(&mut s.copy.needs_file) {
+                    wake.extend(s.fetcher.take());
+                }
+                (result, wake)
+            };
+            unready.iter().for_each(W::readable);
+            result.inspect_err(|e| self.dir.health.note(e))?;
+        }
+    }
+
     pub(super) fn go_offline(&self, mut state: MutexGuard<'_, State<D, W>>, why: &str) {
         let mut released: Released<W> = SmallVec::new();
         let s = &mut *state;

@@ -216,6 +216,7 @@ impl<D: Disk> LogDir<D> {
     fn checkpoint_if_due(&self, timer: &mut CheckpointTimer, now: Duration) -> bool {
         let due =
             timer.take_due(now, self.appended.load(Ordering::Relaxed), self.cached.load(Ordering::Relaxed));
+        self.is_in_burst.store(timer.is_in_burst(), Ordering::Relaxed);
         if due {
             self.checkpoint_now();
         }

@@ -48,6 +48,10 @@ impl CheckpointTimer {
         look.min(self.last + self.interval).saturating_sub(now).max(Duration::from_millis(1))
     }
 
+    pub(super) fn is_in_burst(&self) -> bool {
+        self.burst.is_some()
+    }
+
     /// Whether to write a checkpoint now. `appended` are the bytes since the last one, and `cached` those of them that are
     /// not being synced.
     pub(super) fn take_due(&mut self, now: Duration, appended: u64, cached: u64) -> bool {

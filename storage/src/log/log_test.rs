@@ -23,6 +23,27 @@ fn appends_roll_into_the_prepared_file_and_get_a_name() {
 }
 
 #[test]
+fn in_a_burst_a_seal_waits_but_not_for_a_checkpoint_or_beyond_the_next_file() {
+    let mut r = Rig::new();
+    r.log.defer_seals(true);
+    for i in 0..4 {
+        r.append(2, i);
+    }
+    assert!(r.log.has_unsealed() && !r.log.wants_upkeep());
+    assert_eq!(r.log.capture().map(|capture| capture.end), Some(8), "a sync does not wait");
+    assert!(r.log.plan_checkpoint(8, Bytes::new()).is_none());
+
+    for i in 4..30 {
+        r.append(2, i);
+        assert!(r.log.unsealed.len() <= 1);
+    }
+    r.log.defer_seals(false);
+    r.upkeep();
+    assert!(r.log.unsealed.is_empty() && r.log.bases.is_empty());
+    assert_eq!(r.bases(), Vec::from_iter((0..30).map(|i| i * 2)));
+}
+
+#[test]
 fn a_late_next_file_does_not_stop_appends() {
     let mut r = Rig::new();
     for i in 0..10 {

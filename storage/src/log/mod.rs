@@ -78,6 +78,8 @@ pub struct Log<D: Disk> {
     pub(crate) active: Option<Arc<Segment<D>>>,
     /// Sealed in memory, not yet on disk: to be cut, indexed and synced.
     pub(crate) unsealed: Vec<Arc<Segment<D>>>,
+    /// Their seals wait for the end of a burst, or for the next file.
+    pub(crate) defers_seals: bool,
     /// Sealed and synced, but their index did not fit on the disk. Retried at the next roll or checkpoint.
     pub(crate) unindexed: Vec<Arc<Segment<D>>>,
     /// The producer state at the base of segments, not yet on disk.
@@ -225,6 +227,7 @@ impl<D: Disk> Log<D> {
             })),
             active: None,
             unsealed: Vec::new(),
+            defers_seals: false,
             unindexed: Vec::new(),
             bases: Vec::new(),
             has_next: false,
@@ -419,9 +422,9 @@ impl<D: Disk> Log<D> {
     }
 
     /// The checkpoint record for the log as it is now. Taken under one lock with the producer state, so that this is never ahead
-    /// of the log. `None` as for `capture`.
+    /// of the log. `None` as for `capture`, and while a seal is deferred.
     pub fn plan_checkpoint(&mut self, high_watermark: i64, producers: Bytes) -> Option<Checkpointing<D>> {
-        let capture = self.capture()?;
+        let capture = self.capture().filter(|_| !self.has_deferred_seal())?;
         self.appended_since_checkpoint = 0;
         self.unsealed.append(&mut self.unindexed);
         let mut sum = SealedSum::default();

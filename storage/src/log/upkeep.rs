@@ -53,6 +53,16 @@ pub struct UpkeepDone<D: Disk> {
 }
 
 impl<D: Disk> Log<D> {
+    /// A seal syncs its whole segment, which in a burst of cached writes stalls producers as a checkpoint would. So it may wait,
+    /// but never beyond the next segment's file: a crash finds no more unsealed segments than after a slow sync.
+    pub fn defer_seals(&mut self, is_in_burst: bool) {
+        self.defers_seals = is_in_burst;
+    }
+
+    pub(crate) fn has_deferred_seal(&self) -> bool {
+        self.defers_seals && !self.unsealed.is_empty()
+    }
+
     /// Slow work that is due now, if none is running. `need` asks for a file to append to.
     pub fn plan_upkeep(&mut self, need: bool) -> Option<Upkeep<D>> {
         if self.upkeep_running || self.truncating {
@@ -72,6 +82,7 @@ impl<D: Disk> Log<D> {
         // Plan no roll that would be refused, because a caller that runs upkeeps until none is due would never stop.
         let roll =
             (self.has_next || make_next) && !self.has_debris && size.is_some_and(|s| self.is_roll_due(s));
+        let seals = !self.has_deferred_seal() || make_next || roll || make_active.is_some();
         let up = Upkeep {
             files: self.files.clone(),
             dir: self.dir.clone(),
@@ -80,8 +91,8 @@ impl<D: Disk> Log<D> {
             sync_folder: !self.folder_synced,
             cuts: self.has_unsaved_cuts.then(|| self.cuts.clone()),
             name: self.active.clone().filter(|a| a.is_unnamed()),
-            seal: std::mem::take(&mut self.unsealed),
-            bases: std::mem::take(&mut self.bases),
+            seal: if seals { std::mem::take(&mut self.unsealed) } else { Vec::new() },
+            bases: if seals { std::mem::take(&mut self.bases) } else { Vec::new() },
             make_next,
             roll,
             reserve,
@@ -99,7 +110,8 @@ impl<D: Disk> Log<D> {
     }
 
     fn wants_next(&self, size: u64) -> bool {
-        self.wants_roll || self.must_roll || roll::wants_next(size, self.config.segment_bytes)
+        let is_due = if self.has_deferred_seal() { roll::needs_next } else { roll::wants_next };
+        self.wants_roll || self.must_roll || is_due(size, self.config.segment_bytes)
     }
 
     /// True if a roll was requested, or the segment outgrew its size because the next file was late. The roll does not wait for
@@ -111,7 +123,7 @@ impl<D: Disk> Log<D> {
     /// True when `plan_upkeep` has something to do; cheap, asked after every append.
     pub fn wants_upkeep(&self) -> bool {
         let Some(active) = self.active.as_ref().filter(|_| !self.upkeep_running) else { return false };
-        if active.is_unnamed() || !self.unsealed.is_empty() || self.must_roll {
+        if active.is_unnamed() || (!self.unsealed.is_empty() && !self.defers_seals) || self.must_roll {
             return true;
         }
         let size = u64::from(active.state.read().size);

@@ -44,6 +44,11 @@ pub fn wants_next(size: u64, segment_bytes: u64) -> bool {
     size >= segment_bytes / 2
 }
 
+/// Like `wants_next`, for a log that puts the file off as long as it can.
+pub fn needs_next(size: u64, segment_bytes: u64) -> bool {
+    size >= segment_bytes - segment_bytes / 8
+}
+
 /// A log whose segments live no longer than this always has its next file, because a periodic check would come too late.
 pub const SHORT_LIFE_MS: i64 = 4_000;
 
