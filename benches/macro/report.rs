@@ -1,7 +1,7 @@
 //! Shows results as Markdown tables, in the terminal and in the manual.
 //!
 //! Invariants:
-//! - A page shows figures of one commit and one machine.
+//! - A table is of one commit and one machine. It names them, unless they are those of the suite `broker`, which the page names.
 //! - Every figure of a broker is in its suite's table, and one in which Lipno is behind is marked. Pages omit the machine's probes.
 
 use crate::results::{Figure, Results, median};
@@ -13,7 +13,9 @@ const BEGIN: &str = "<!-- figures: ";
 const END: &str = "<!-- end -->";
 const LIPNO: &str = "Lipno";
 
-/// The README's rows: suite, row, mode and metric.
+/// The README's rows about the whole job.
+const WHOLE_JOB_ROWS: [&str; 2] = ["10,000 flights a second become rows", "three times kill -9"];
+/// Its rows about the broker alone: suite, row, mode and metric.
 const HEADLINES: &[[&str; 4]] = &[
     ["broker", "produce-1mb-p6", "relaxed", "CPU"],
     ["broker", "produce-1mb-p6", "relaxed", "p99"],
@@ -58,10 +60,12 @@ fn cell(figure: Option<&Figure>, has_range: bool) -> String {
 fn ratio(peer: Option<&Figure>, ours: Option<&Figure>) -> Option<String> {
     let (peer, ours) = peer.zip(ours).filter(|(f, _)| !f.is_of_machine)?;
     let (theirs, value) = (median(&peer.passes)?, median(&ours.passes)?);
-    let is_behind = if ours.unit.ends_with("/s") { value < theirs } else { value > theirs };
+    let is_speed = ours.unit.ends_with("/s") || ours.unit.ends_with("/CPU-s");
+    let is_behind = if is_speed { value < theirs } else { value > theirs };
     let ratio = value / theirs;
-    // Such a ratio would be printed as zero. It comes from an overloaded peer, and measures only its queue.
-    if ratio < 0.0005 && !is_behind {
+    // A latency a hundred times as long is that of an overloaded peer, and measures only its queue. So may a ratio of ratios.
+    let is_latency = ["p50", "p99"].iter().any(|name| ours.metric.starts_with(name));
+    if !is_behind && (ratio < 0.0005 || (is_latency && ratio < 0.01) || ours.unit == "x") {
         return None;
     }
 
@@ -75,7 +79,8 @@ fn ratio(peer: Option<&Figure>, ours: Option<&Figure>) -> Option<String> {
 
 /// One line for each metric of these figures, in their order. A short table has no ranges and no counts of passes.
 pub fn table(figures: &[&Figure], is_short: bool) -> String {
-    let peer = figures.iter().map(|f| f.system.as_str()).find(|system| *system != LIPNO);
+    let mut peers = figures.iter().map(|f| f.system.as_str()).filter(|system| *system != LIPNO);
+    let peer = peers.next().map(|first| if peers.all(|other| other == first) { first } else { "peer" });
     let line = |what: &str, metric: &str, [theirs, ours, ratio]: [&str; 3], passes: &str| {
         let cells = [Some(what), Some(metric), peer.and(Some(theirs)), Some(ours), peer.and(Some(ratio))];
         let cells: Vec<&str> = cells.into_iter().chain([(!is_short).then_some(passes)]).flatten().collect();
@@ -104,53 +109,64 @@ pub fn table(figures: &[&Figure], is_short: bool) -> String {
     out
 }
 
-/// Says what was measured where. It is an error unless all suites are of one commit and one machine.
-fn one_run(all: &[(&str, Results)]) -> Result<String, String> {
-    let (_, first) = all.first().ok_or("no suite")?;
-    if let Some((name, _)) =
-        all.iter().find(|(_, r)| (&r.commit, &r.machine) != (&first.commit, &first.machine))
-    {
-        return Err(format!("the suite '{name}' is of another commit or machine than the first"));
-    }
-    if first.commit.is_empty() || first.commit.ends_with("-dirty") {
+/// Says what was measured where.
+fn origin(results: &Results) -> Result<String, String> {
+    if results.commit.is_empty() || results.commit.ends_with("-dirty") {
         return Err("the figures are of changes that were not committed".into());
     }
-    Ok(format!("Commit {}, measured on {} on {}.\n", first.commit, first.date, first.machine))
+    Ok(format!("Commit {}, measured on {} on {}.\n", results.commit, results.date, results.machine))
 }
 
-/// The generated part of this name: a suite's table, `headlines`, `bill`, or `run`, which says what was measured where.
-fn part(name: &str, all: &[(&str, Results)]) -> Result<String, String> {
-    let suite =
-        |name: &str| all.iter().find(|s| s.0 == name).map(|s| &s.1).ok_or(format!("no suite '{name}'"));
-    match name {
-        "run" => one_run(all),
-        "bill" => Ok(bill::table()),
-        "headlines" => {
-            let mut figures = Vec::new();
-            for [name, row, mode, metric] in HEADLINES {
-                let before = figures.len();
-                figures.extend(suite(name)?.figures.iter().filter(|f| f.key() == [*row, *mode, *metric]));
-                if figures.len() == before {
-                    return Err(format!("the suite '{name}' has no figure '{row} {mode} {metric}'"));
-                }
-            }
-            Ok(table(&figures, true))
+type ReadSuite<'a> = &'a dyn Fn(&str) -> Result<Results, String>;
+
+fn headlines(suite: ReadSuite<'_>) -> Result<String, String> {
+    let mut figures = Vec::new();
+    for [name, row, mode, metric] in HEADLINES {
+        let before = figures.len();
+        figures.extend(suite(name)?.figures.into_iter().filter(|f| f.key() == [*row, *mode, *metric]));
+        if figures.len() == before {
+            return Err(format!("the suite '{name}' has no figure '{row} {mode} {metric}'"));
         }
+    }
+    Ok(table(&Vec::from_iter(&figures), true))
+}
+
+fn whole_job(lake: &Results) -> Result<String, String> {
+    let mut figures = Vec::new();
+    for row in WHOLE_JOB_ROWS {
+        let of_row = Vec::from_iter(lake.figures.iter().filter(|f| f.row.starts_with(row)));
+        if of_row.is_empty() {
+            return Err(format!("the suite 'lake' has no row '{row}'"));
+        }
+        figures.extend(of_row);
+    }
+    Ok(table(&figures, true))
+}
+
+/// The generated part of this name: a suite's table, `whole job`, `headlines`, `bill`, or `run`, which says what was measured where.
+fn part(name: &str, suite: ReadSuite<'_>) -> Result<String, String> {
+    match name {
+        "run" => origin(&suite("broker")?),
+        "bill" => Ok(bill::table()),
+        "whole job" => whole_job(&suite("lake")?),
+        "headlines" => headlines(suite),
         _ => {
             let results = suite(name)?;
             let figures: Vec<&Figure> = results.figures.iter().filter(|f| !f.is_of_machine).collect();
-            Ok(table(&figures, false) + &results.failed_passes())
+            let own = origin(&results)?;
+            let other_origin =
+                if own == origin(&suite("broker")?)? { String::new() } else { format!("\n{own}") };
+            Ok(table(&figures, false) + &other_origin + &results.failed_passes())
         }
     }
 }
 
-fn filled(page: &str, all: &[(&str, Results)]) -> Result<String, String> {
-    one_run(all)?;
+fn filled(page: &str, suite: ReadSuite<'_>) -> Result<String, String> {
     let (mut out, mut rest) = (String::new(), page);
     while let Some((before, marked)) = rest.split_once(BEGIN) {
         let (name, old) = marked.split_once(" -->").ok_or("a mark does not end")?;
         rest = old.split_once(END).ok_or_else(|| format!("the figures '{name}' have no {END}"))?.1;
-        out += &format!("{before}{BEGIN}{name} -->\n\n{}\n{END}", part(name, all)?);
+        out += &format!("{before}{BEGIN}{name} -->\n\n{}\n{END}", part(name, suite)?);
     }
     Ok(out + rest)
 }
@@ -158,8 +174,7 @@ fn filled(page: &str, all: &[(&str, Results)]) -> Result<String, String> {
 /// Prints a page with its generated parts made anew.
 pub fn print_page(path: &Path) -> Result<(), String> {
     let page = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    let all = suites::NAMES.iter().map(|name| Ok((*name, Results::read(&suites::file(name))?)));
-    print!("{}", filled(&page, &all.collect::<Result<Vec<_>, String>>()?)?);
+    print!("{}", filled(&page, &|name| Results::read(&suites::file(name)))?);
     Ok(())
 }
 
@@ -199,14 +214,28 @@ mod tests {
 |  | rate | 100 MB/s | 150 MB/s | 1.50 | 1 |
 
 <!-- end -->\nafter\n";
-        assert_eq!(filled(page, &[("a", results("abc"))]).unwrap(), wanted);
-        assert_eq!(filled(wanted, &[("a", results("abc"))]).unwrap(), wanted);
+        assert_eq!(filled(page, &|_| Ok(results("abc"))).unwrap(), wanted);
+        assert_eq!(filled(wanted, &|_| Ok(results("abc"))).unwrap(), wanted);
     }
 
     #[test]
-    fn suites_of_two_commits_make_no_page() {
-        assert!(filled("", &[("a", results("abc")), ("b", results("abc"))]).is_ok());
-        assert!(filled("", &[("a", results("abc")), ("b", results("abd"))]).unwrap_err().contains("'b'"));
-        assert!(filled("", &[("a", results("abc-dirty"))]).is_err());
+    fn a_suite_of_another_commit_says_so() {
+        let page = |commit| {
+            let suite = |name: &str| Ok(results(if name == "broker" { "abc" } else { commit }));
+            filled("<!-- figures: a -->\n<!-- end -->", &suite)
+        };
+        assert!(!page("abc").unwrap().contains("Commit"));
+        assert!(page("abd").unwrap().contains("Commit abd"));
+        assert!(page("abc-dirty").is_err());
+    }
+
+    #[test]
+    fn an_overloaded_peer_gets_no_ratio() {
+        let of = |metric, theirs| {
+            ratio(Some(&figure("Kafka", metric, "ms", &[theirs])), Some(&figure(LIPNO, metric, "ms", &[2.0])))
+        };
+        assert_eq!(of("p99", 600.0), None);
+        assert_eq!(of("p99", 20.0).as_deref(), Some("0.10"));
+        assert_eq!(of("restart", 500.0).as_deref(), Some("0.004"));
     }
 }

@@ -17,7 +17,7 @@ pub struct Figure {
     #[serde(default)]
     pub mode: String,
     pub metric: String,
-    /// More is better if it ends with `/s`, and otherwise less.
+    /// More is better if it ends with `/s` or `/CPU-s`, and otherwise less.
     pub unit: String,
     pub system: String,
     /// It describes the machine during the pass, so systems are not compared by it.

@@ -6,9 +6,6 @@ use crate::compare::{self, Options};
 use crate::results::{Figure, Results, read_json};
 use std::path::{Path, PathBuf};
 
-/// The last two need query engines and client libraries, so `tests/conform` measures them.
-pub const NAMES: [&str; 7] = ["broker", "scale", "cluster", "security", "background", "lake", "faults"];
-
 /// Suite, mode, passes of each system, and rows. Latencies come first, because the disk stalls after gigabytes were deleted. A
 /// row that takes Kafka minutes gets one pass.
 const PARTS: &[(&str, Flavour, usize, &[&str])] = &[
@@ -56,8 +53,8 @@ pub fn run(suite: &str, measured: Option<&Path>) -> Result<(), String> {
             &mut results,
         )?;
     }
-    if results.figures.is_empty() || !NAMES.contains(&suite) {
-        return Err(format!("no figures for '{suite}'; the suites are {}", NAMES.join(", ")));
+    if results.figures.is_empty() {
+        return Err(format!("no figures for the suite '{suite}'"));
     }
     results.finish(Some(&file(suite)))
 }
@@ -67,9 +64,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_part_names_a_suite_and_rows_that_exist() {
-        for (suite, _, _, rows) in PARTS {
-            assert!(NAMES.contains(suite));
+    fn every_part_names_rows_that_exist() {
+        for (.., rows) in PARTS {
             assert_eq!(compare::chosen(&names(rows)).map(|found| found.len()), Ok(rows.len()));
         }
     }

@@ -1,7 +1,8 @@
 //! Gives a table the metadata of many files, for `cargo xtask bench-lake --scale`: `age METADATA_FILE`, while its broker is stopped.
 //!
-//! The table has one partition and no typed columns. Its first file and its last stay. Each offset between them gets a made-up
-//! file, on the days between theirs. Those files are links to one with nothing in it, so only their names and sizes can be read.
+//! The table has one partition and no typed columns. The files of its first day and its last file stay. Each offset between them
+//! gets a made-up file, on the days between theirs. Those files are links to one with nothing in it, so only their names
+//! and sizes can be read.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -10,7 +11,7 @@ use tiering::iceberg::commit::{CommitBase, CommitInput, append};
 use tiering::iceberg::manifest::{self, DataFile};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::iceberg::schema::id_by_name;
-use tiering::layout::{Day, OrderedFileName};
+use tiering::layout::{Day, OrderedFileName, is_full_manifest};
 use tiering::schema;
 
 /// Too large for a merge.
@@ -73,8 +74,10 @@ fn main() -> Result<(), Failure> {
     let metadata_path = std::env::args().nth(1).ok_or("usage: age METADATA_FILE")?;
     let mut table: TableMetadata = serde_json::from_slice(&fs::read(&metadata_path)?)?;
     let real = files_of(&table)?;
-    let [first, replaced @ .., last] = real.as_slice() else {
-        return Err("the table has too few files".into());
+    let oldest_day = real.first().map(|file| file.day);
+    let (oldest, newer) = real.split_at(real.partition_point(|file| Some(file.day) == oldest_day));
+    let ([.., first], [replaced @ .., last]) = (oldest, newer) else {
+        return Err("the table needs files of two days".into());
     };
     replaced.iter().try_for_each(|file| fs::remove_file(path_of(&file.path)))?;
 
@@ -83,7 +86,7 @@ fn main() -> Result<(), Failure> {
     let days = i64::from(last.day - first.day);
     let day_of = |offset: i64| first.day + (offset * days / offsets.end) as i32;
     let between = offsets.clone().map(|offset| made_up(first, &location, offset, day_of(offset)));
-    let mut all = [Ok(first.clone())].into_iter().chain(between).chain([Ok(last.clone())]).peekable();
+    let mut all = oldest.iter().cloned().map(Ok).chain(between).chain([Ok(last.clone())]).peekable();
 
     let ends = table.offsets().ok_or("the table names no offsets")?;
     let now_ms = table.last_updated_ms;
@@ -97,6 +100,12 @@ fn main() -> Result<(), Failure> {
         let files = all.by_ref().take(FILES_A_COMMIT).collect::<Result<Vec<_>, _>>()?;
         link(&files, &mut original)?;
 
+        // As in a table that has grown by itself, few manifests are not full.
+        let mut merged = BTreeMap::new();
+        for listed in base.manifests.iter().filter(|listed| !is_full_manifest(&listed.path)) {
+            merged.insert(listed.path.clone(), manifest::read(&fs::read(path_of(&listed.path))?)?);
+        }
+
         let snapshot_id = base.table.next_sequence();
         let addition = CommitInput {
             location: path_of(&location).to_string_lossy().into(),
@@ -105,6 +114,7 @@ fn main() -> Result<(), Failure> {
             snapshot_id,
             now_ms,
             files,
+            merged,
             offsets: ends.clone(),
             ..CommitInput::default()
         };

@@ -61,7 +61,12 @@ pub fn broker_beside(broker: &std::path::Path) -> Result<PathBuf, String> {
 
 /// The broker and `lipno-sql` in one folder, both optimised, for the cases that give figures.
 pub fn released_broker() -> Result<PathBuf, String> {
-    let copy = release()?.with_file_name("lipno");
     process::run("cargo", &["build", "--release", "--locked"])?;
-    check(Command::new("ln").arg("-f").arg(process::target().join("release/lipno")).arg(&copy)).map(|()| copy)
+    beside_release(&process::target().join("release/lipno"))
+}
+
+/// A copy of a broker that has the optimised `lipno-sql` beside it.
+pub fn beside_release(broker: &std::path::Path) -> Result<PathBuf, String> {
+    let copy = release()?.with_file_name("lipno");
+    check(Command::new("ln").arg("-f").arg(broker).arg(&copy)).map(|()| copy)
 }

@@ -9,13 +9,12 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
-from statistics import median
 from typing import Any, NamedTuple
 
 import pytest
 from pyiceberg.io.pyarrow import PyArrowFileIO
 
-from cases.support import engines
+from cases.support import engines, figures
 from cases.support.arranging import AT_ONCE, arranged, verify
 from cases.support.broker import Broker, wait_for
 from cases.support.clock import DAY, clock_of
@@ -131,11 +130,13 @@ def test_bytes_read(context: Context) -> None:
         def look(when: str) -> list[int]:
             read, whole = files(b, "t", condition), files(b, "t")
             share = sum(read.values()) / sum(whole.values())
-            context.note(f"{when}: {share:.2%} of {sum(whole.values()) / 1e6:.0f} MB, {len(read)} of {len(whole)} files")
+            size = ("size", sum(whole.values()) / 1e6, "MB")
+            share_read = ("read for one country and day", 100 * share, "%")
+            figures.note(context, f"a table of 30 days, {when}", share_read, size, ("files", len(whole), ""))
             found = engines.catalog(b.http).load_table("lipno.t").scan(condition, ("id",)).to_arrow()
             return sorted(found["id"].to_pylist())
 
-        before = look("before")
+        before = look("before arranging")
         arrange(b, "t")
         assert look("arranged") == before and before
 
@@ -146,7 +147,7 @@ def test_bytes_read(context: Context) -> None:
 @pytest.mark.full
 @pytest.mark.alone
 def test_speed(context: Context) -> None:
-    found: dict[str, list[float]] = {}
+    what = "a million events of 220 bytes are arranged; Lipno takes one core, DuckDB two"
     with released(context, *SETTINGS) as b:
         duck, out = engines.connect(), b.folder / "duckdb"
         for topic in (f"t{n}" for n in range(PASSES)):
@@ -155,14 +156,12 @@ def test_speed(context: Context) -> None:
             options = "PARTITION_BY (day, country), FORMAT parquet, COMPRESSION zstd"
             copy = f"COPY ({rows} ORDER BY day, country, customer) TO '{out}' ({options})"
             before = time.process_time()
-            row = {"DuckDB s": timed(partial(duck.execute, copy)), "DuckDB CPU s": time.process_time() - before}
+            took = ("time", timed(partial(duck.execute, copy)), "s")
+            figures.note(context, what, took, ("CPU", time.process_time() - before, "CPU-s"), system="DuckDB")
             shutil.rmtree(out)
             before = cpu(b)
-            row |= {"Lipno s": timed(partial(arrange_quietly, b, topic)), "Lipno CPU s": cpu(b) - before}
-            row["ratio"] = row["Lipno s"] / row["DuckDB s"]
-            for what, value in row.items():
-                found.setdefault(what, []).append(value)
-    context.note("; ".join(f"{what} {median(passes):.3g}" for what, passes in found.items()))
+            took = ("time", timed(partial(arrange_quietly, b, topic)), "s")
+            figures.note(context, what, took, ("CPU", cpu(b) - before, "CPU-s"))
 
 
 class Turn(NamedTuple):
@@ -209,12 +208,9 @@ def test_beside_producer(context: Context) -> None:
             turns.append(turn(b, f"t{len(turns)}", values))
     calmest = sorted(turns)[:PASSES]
     alone, meanwhile = [ms for t in calmest for ms in t.alone_ms], [ms for t in calmest for ms in t.meanwhile_ms]
-    for what, without, beside in (
-        ("p99", p99(alone), p99(meanwhile)),
-        ("p99 with held-up requests", p99(with_held_up(alone)), p99(with_held_up(meanwhile))),
-        ("longest", max(alone), max(meanwhile)),
-    ):
-        context.note(f"{what} {without:.2f} ms alone, {beside:.2f} ms meanwhile, {beside / without:.2f}x")
+    for when, all_ms in (("without arranging", alone), ("while they are arranged", meanwhile)):
+        corrected = ("p99 corrected for coordinated omission", p99(with_held_up(all_ms)), "ms")
+        figures.note(context, f"durable produce {when}", ("p99", p99(all_ms), "ms"), corrected, ("longest", max(all_ms), "ms"))
     context.note("turns: " + ", ".join(f"{p99(t.meanwhile_ms):.2f}/{p99(t.alone_ms):.2f} ({t.stolen:.1%} stolen)" for t in turns))
 
 
@@ -235,7 +231,8 @@ def test_bounds(context: Context) -> None:
             began = time.monotonic()
             mib = growth(b, partial(arrange, b, "t", layout))
             table = status(b, "t")
-            context.note(f"{what}: {mib:.0f} MiB, {table['files']} files, {time.monotonic() - began:.0f} s, {cpu(b):.0f} CPU-s")
+            took = ("time", time.monotonic() - began, "s")
+            figures.note(context, f"arranging {what}", ("CPU", cpu(b), "CPU-s"), took, ("the broker grows by", mib, "MiB"))
             expect(table["rows"], count)
             assert mib <= 256, mib
             if "id" in layout.values():

@@ -330,11 +330,10 @@ CLIENTS = {"default": "records", "java": "records of Java", "transactions": "tra
 def test_published(context: Context) -> None:
     """`cargo xtask figures` names a file for them in FIGURES_FILE, and an optimised program in FIGURES_BROKER."""
     hosts.enter()
-    file = os.environ.get("FIGURES_FILE")
     with under_load(context, os.environ.get("FIGURES_BROKER", context.binary), context.work) as (c, probes):
         for name in PUBLISHED:
             pauses = suffer(c, name, probes)
-            figures.write(Path(file) if file else None, "Lipno", name, [(shown, pauses[p], "s") for p, shown in CLIENTS.items()])
+            figures.note(context, name, *[(shown, pauses[p], "s") for p, shown in CLIENTS.items()])
 
 
 def four_kills(context: Context, binary: str, work: Path) -> list[dict[str, float]]:

@@ -16,7 +16,6 @@ import subprocess
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -26,6 +25,7 @@ import pytest
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, OffsetSpec
 
+from cases.support import figures
 from cases.support.apache_kafka import answers
 from cases.support.broker import wait_for
 from cases.support.cluster import Cluster
@@ -97,11 +97,11 @@ def replay_for(address: str, topic: str, end: int, seconds: float) -> float:
     return total / 1e6 / (time.monotonic() - began)
 
 
-def beside_producer(pool: ProcessPoolExecutor, sides: dict[str, str], topics: list[str], end: int) -> Iterator[str]:
+def beside_producer(context: Context, pool: ProcessPoolExecutor, sides: dict[str, str], topics: list[str], end: int) -> None:
     """The p99 of all turns together. They are short and alternate, because a shared machine's p99 drifts within seconds."""
     seen: dict[tuple[str, str], list[float]] = {}
     rates: dict[tuple[str, str], list[float]] = {}
-    kinds = {"nothing": [], "1": topics[:1], "4": topics, "1 from disk": ["disk"]}
+    kinds = {"nothing": [], "one replay": topics[:1], "four replays": topics, "a consumer of the log at 200 MB/s": ["disk"]}
     for turn in range(TURNS):
         for side, address in sides.items():
             if side != "Kafka":
@@ -113,8 +113,11 @@ def beside_producer(pool: ProcessPoolExecutor, sides: dict[str, str], topics: li
                 # The last windows are read ahead meanwhile.
                 latencies(address, 0.3)
     for (side, what), all_ms in seen.items():
-        ratio = p99(all_ms) / p99(seen[side, "nothing"])
-        yield f"{side} beside {what}: p99 {p99(all_ms):.2f} ms, {ratio:.2f}x, {median(rates[side, what]):.0f} MB/s"
+        rate = [("read meanwhile", median(rates[side, what]), "MB/s")] if "replay" in what else []
+        if side != LIMITED:
+            figures.note(context, f"produce beside {what}", ("p99", p99(all_ms), "ms"), *rate, system=side)
+        elif rate:
+            figures.note(context, f"produce beside {what}, with a limit of 100 MB/s", ("p99", p99(all_ms), "ms"), *rate)
 
 
 def set_rate(address: str, rate: str | None) -> None:
@@ -164,7 +167,7 @@ def kafka(context: Context, port: int) -> Program:
 def test_beside_kafka(context: Context) -> None:
     values, port, topics = flights(), free_port(), ["a", "b", "c", "d"]
     # The last two segments may stay on disk.
-    end, found = len(values) * 7 // 10, {}
+    end = len(values) * 7 // 10
     # With more room, a replay would get the windows that the one before it has read.
     cache = f"lake.read.cache.bytes={128 << 20}"
     with (
@@ -193,24 +196,21 @@ def test_beside_kafka(context: Context) -> None:
         for n in range(PASSES + 1):
             for side, address in sides.items():
                 time.sleep(FORGOTTEN_S)
-                row = {"first record ms": 1_000 * timed(partial(fetch, address, "d", n * 50_000 + 7, n * 50_000 + 8))}
-                row |= {
-                    "one replay MB/s": replays(pool, address, topics[:1], end),
-                    "four MB/s": replays(pool, address, topics, end),
-                }
+                first_ms = 1_000 * timed(partial(fetch, address, "d", n * 50_000 + 7, n * 50_000 + 8))
+                one = ("one replay", replays(pool, address, topics[:1], end), "MB/s")
+                four = ("four at once", replays(pool, address, topics, end), "MB/s")
                 # The first pass warms both up.
-                for what, value in row.items() if n else ():
-                    found.setdefault((what, side), []).append(value)
-        lines = list(beside_producer(pool, {**sides, LIMITED: ours.bootstrap}, topics, end))
+                if n > 0:
+                    figures.note(context, "reading 82 MB of cold records", ("the first", first_ms, "ms"), one, four, system=side)
+        beside_producer(context, pool, {**sides, LIMITED: ours.bootstrap}, topics, end)
         table, segments = (
             size_of(ours.folder / "lake/lipno/zstd", "*.parquet"),
             size_of(context.work / "kafka-1/log/zstd-0", "*.log"),
         )
         peer.kill()
-    context.note("; ".join(f"{what} {side} {median(passes):.3g}" for (what, side), passes in sorted(found.items())))
-    context.note("; ".join(lines))
-    context.note(f"table {table / 1e6:.1f} MB, Kafka's segments {segments / 1e6:.1f} MB")
-    context.note(f"the table over both: {table / (table + segments):.2f}")
+    stored = "flights that were produced with zstd, as a log and as a table"
+    figures.note(context, stored, ("stored", (segments + table) / 1e6, "MB"), system="Kafka")
+    figures.note(context, stored, ("stored", table / 1e6, "MB"))
 
 
 def cost(context: Context, values: list[bytes], program: str | None = None, **configs: Any) -> float:
@@ -237,8 +237,9 @@ def test_processor(context: Context) -> None:
     kinds = {kind: kinds[kind] for kind in ("older off", "off", "older copy", "copy", "cold") if kind in kinds}
     # Many short passes in both directions, and ratios within a pass, because a shared machine's speed drifts by more than 5 %.
     passes = [{kind: cost(context, values, **kinds[kind]) for kind in list(kinds)[:: (-1) ** n]} for n in range(16)]
-    context.note("CPU s/GB: " + ", ".join(f"{kind} {median(p[kind] for p in passes):.2f}" for kind in kinds))
-    context.note(f"the proof is {median((p['cold'] - p['copy']) / (p['copy'] - p['off']) for p in passes):.0%} of a conversion")
+    names = {"off": "without a table", "copy": "with one", "cold": "of a cold topic"}
+    for each in passes:
+        figures.note(context, "CPU of produce and fetch", *[(name, each[kind], "CPU-s/GB") for kind, name in names.items()])
     for kind in ("off", "copy") if older else ():
         context.note(f"{kind} over older {median(p[kind] / p[f'older {kind}'] for p in passes):.3f}")
 
@@ -270,7 +271,8 @@ def test_many_topics(context: Context) -> None:
             b.data.rename(tempfile.mkdtemp(dir=b.folder))
             b.data.mkdir()
             seconds.append(timed(lambda: (restore(b), b.start(), fetch(b.bootstrap, names[-1], 0, 1))))
-        context.note(f"{median(seconds):.1f} s until the first cold record")
+        for took in seconds:
+            figures.note(context, "restore of 1,000 topics", ("until the first cold record", took, "s"))
 
 
 def move(cluster: Cluster, admin: AdminClient, words: list[str], wanted: dict[int, int]) -> None:
@@ -284,7 +286,7 @@ def move(cluster: Cluster, admin: AdminClient, words: list[str], wanted: dict[in
     wait_for(lambda: f"{wanted}: {shares()}", lambda: shares() == wanted)
 
 
-def moves(context: Context, values: list[bytes], gigabytes: float) -> str:
+def moves(context: Context, values: list[bytes], gigabytes: float) -> None:
     """A record is 300 flights, so that the history is there in minutes."""
     large = [b"\n".join(values[at : at + 300]) for at in range(0, len(values), 300)]
     count = int(gigabytes * 1e9 / len(large[0]))
@@ -306,7 +308,8 @@ def moves(context: Context, values: list[bytes], gigabytes: float) -> str:
                 stop.touch()
             ends = admin.list_offsets({TopicPartition("t", p): OffsetSpec.latest() for p in range(48)})
             assert sum(end.result(30).offset for end in ends.values()) <= count + load.result()
-    return f"{gigabytes:g} GB: add {add:.1f} s, drain {drain:.1f} s"
+    what = f"48 partitions with {gigabytes:g} GB of history, and 5 MB/s produced"
+    figures.note(context, what, ("add a broker", add, "s"), ("drain one", drain, "s"))
 
 
 def produce_until(bootstrap: str, values: list[bytes], stop: Path) -> int:
@@ -331,4 +334,4 @@ def produce_until(bootstrap: str, values: list[bytes], stop: Path) -> int:
 def test_add_and_drain(context: Context) -> None:
     values = flights()
     for gigabytes in os.environ.get("COLD_HISTORY_GB", "0.2,20").split(","):
-        context.note(moves(context, values, float(gigabytes)))
+        moves(context, values, float(gigabytes))

@@ -3,7 +3,6 @@
 import itertools
 import json
 import os
-import statistics
 import subprocess
 import time
 from collections.abc import Iterable
@@ -91,10 +90,11 @@ def test_cpu(context: Context, folder: str) -> None:
 
     for row, passes in rows.items():
         system, what = row.split(": ")
-        own, of_broker = (statistics.median(column) for column in zip(*passes, strict=True))
-        figures.write(
-            None, system, f"{what}, {lines.stat().st_size >> 20} MiB", [("CPU", own, "s"), ("the broker's", of_broker, "s")]
-        )
+        # kcat has one way to produce.
+        whats = ["produce from standard input", "produce a file"] if what == "produce" else [what]
+        for each, (own, of_broker) in itertools.product(whats, passes):
+            costs = [("CPU", own, "s"), ("the broker's CPU", of_broker, "s")]
+            figures.note(context, each, *costs, system=system.replace("lipno", "Lipno"))
 
 
 def write_large(file: Path, head: str, lines: Iterable[str]) -> None:
@@ -120,9 +120,7 @@ def test_memory(context: Context, folder: str, kind: str) -> None:
 
     with released(context, "lake.mode=off", "log.retention.bytes=500000000", "log.segment.bytes=100000000") as broker:
         spent = cost([broker.binary, "produce", "orders", file, "--http", broker.http])
-    figures.write(
-        None, "lipno", f"produce 5 GB of {kind}", [("memory", spent.memory_mib, "MiB"), ("CPU", spent.cpu_seconds, "s")]
-    )
+    figures.note(context, f"produce 5 GB of {kind}", ("memory", spent.memory_mib, "MiB"), ("CPU", spent.cpu_seconds, "s"))
 
 
 @pytest.mark.case("commands: figures of a quiet import")
@@ -160,5 +158,6 @@ def test_requests(context: Context, minio: s3.Minio) -> None:
     proxy.stop()
 
     an_hour = sum(0 <= at - quiet_since < CYCLE_SECONDS for at in listings) * 3600 / CYCLE_SECONDS
-    metrics = [("requests", an_hour, "an hour"), ("a last name after", last, "s"), ("a first name after", first, "s")]
-    figures.write(None, "lipno", f"{QUIET_FILES} loaded files", [*metrics, ("their load", quiet_since - began, "s")])
+    metrics = [("requests while nothing is new", an_hour, "an hour")]
+    metrics += [("until a new file is loaded whose name sorts last", last, "s"), ("whose name sorts first", first, "s")]
+    figures.note(context, f"an import of {QUIET_FILES:,} files in MinIO", ("their load", quiet_since - began, "s"), *metrics)

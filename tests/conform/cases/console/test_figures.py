@@ -15,6 +15,7 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from cases.console.samples import commit
+from cases.support import figures
 from cases.support.broker import Broker, wait_for
 from cases.support.browser import NEEDS, browser, get
 from cases.support.context import Context
@@ -44,9 +45,11 @@ def seconds(broker: Broker, path: str) -> float:
     return time.monotonic() - began
 
 
-def times(broker: Broker, path: str) -> str:
-    first, *others = (seconds(broker, path) for _ in range(6))
-    return f"{path}: first {first:.3f} s, then {statistics.median(others):.3f} s"
+def times(broker: Broker, *paths: str) -> list[figures.Metric]:
+    """Those of the slowest path."""
+    passes = [[seconds(broker, path) for _ in range(6)] for path in paths]
+    again = max(statistics.median(each[1:]) for each in passes)
+    return [("the first time", max(each[0] for each in passes), "s"), ("again", again, "s")]
 
 
 @pytest.mark.case("console: figures: the first page")
@@ -64,7 +67,7 @@ def test_first_page(context: Context) -> None:
             c.page.close()
         ms, size = (statistics.median(each) for each in zip(*loads, strict=True))
         assert size < 250_000, size
-        context.note(f"{ms:.0f} ms and {size / 1000:.0f} KB with an empty cache")
+        figures.note(context, "the first page on loopback, with an empty cache", ("time", ms, "ms"), ("size", size / 1000, "KB"))
 
 
 @pytest.mark.case("console: figures: lists of 10,000 topics with 100,000 partitions")
@@ -85,7 +88,7 @@ def test_lists(context: Context) -> None:
             commit({"bootstrap.servers": broker.bootstrap}, f"g{n}", f"t{n}", [0] * 10)
         wait_for("the tables", lambda: get(broker, "tables")["tables"]["total"] == 9_999, 400)
         paths = ["topics", "topics?sort=rate&page=100", "topics?search=t99", "overview", "groups", "tables", "brokers"]
-        context.note("; ".join(times(broker, path) for path in paths))
+        figures.note(context, "the slowest list with 10,000 topics and 100,000 partitions", *times(broker, *paths))
 
 
 def fill(broker: Broker, gigabytes: int) -> None:
@@ -138,7 +141,7 @@ def consoles(broker: Broker) -> Iterator[None]:
 def test_large(context: Context) -> None:
     with own_broker(context, "lake.mode=off") as broker:
         fill(broker, 10)
-        context.note(times(broker, "topics/large/messages"))
+        figures.note(context, "the newest 50 messages of a topic of 10 GB", *times(broker, "topics/large/messages"))
         create(broker.bootstrap, "small")
         os.sync()
         producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 0, "socket.nagle.disable": True})
@@ -148,5 +151,5 @@ def test_large(context: Context) -> None:
             alone.append(p99_ms(producer))
             with consoles(broker):
                 beside.append(p99_ms(producer))
-        a, b = statistics.median(alone), statistics.median(beside)
-        context.note(f"p99 of produce {a:.2f} ms alone and {b:.2f} ms beside them: {b / a:.2f} times")
+        for a, b in zip(alone, beside, strict=True):
+            figures.note(context, "p99 of durable produce", ("alone", a, "ms"), ("beside five consoles and a search", b, "ms"))

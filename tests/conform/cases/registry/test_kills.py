@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from cases.support import figures
 from cases.support.broker import Broker, wait_for
 from cases.support.cluster import Cluster
 from cases.support.context import Context
@@ -188,7 +189,7 @@ def test_figures(context: Context) -> None:
             ids += pool.map(register, range(1, 10_000))
         at = leader(cluster.bootstrap) - 1
         near, far = (p99_ms(cluster.brokers[n % 3], random.sample(ids, 5_000)) for n in (at, at + 1))
-        context.note(f"10,000 schemas; by id, p99: {near:.2f} ms at the leader and {far:.2f} ms at another broker")
+        figures.note(context, "p99 of a schema by its id among 10,000", ("at the leader", near, "ms"), ("elsewhere", far, "ms"))
         pauses = []
         for _ in range(5):
             at = leader(cluster.bootstrap) - 1
@@ -200,6 +201,5 @@ def test_figures(context: Context) -> None:
             assert answer[0] == 200 and answer[1]["id"] == ids[-1], answer
             cluster.brokers[at].start()
             cluster.wait_whole()
-        context.note(
-            f"answers again after a kill of its leader: median {statistics.median(pauses):.2f} s, most {max(pauses):.2f} s"
-        )
+        for pause in pauses:
+            figures.note(context, "kill -9 of the registry's leader", ("until it answers again", pause, "s"))

@@ -2,7 +2,6 @@
 
 import functools
 import json
-import statistics
 from collections.abc import Callable
 from typing import Any
 
@@ -10,6 +9,7 @@ import fastavro
 import pytest
 
 from cases.schemas.random_schemas import message_class
+from cases.support import figures
 from cases.support.broker import Broker
 from cases.support.context import Context
 from cases.support.schemas import avro, framed, record, register
@@ -59,8 +59,9 @@ def test_formats(context: Context) -> None:
                 schema_id = text and register(b, f"{topic}-value", text, kind)
                 send(b.bootstrap, topic, [framed(schema_id, p) for p in payloads] if schema_id else payloads)
                 seconds[kind].append(cpu_until(b, functools.partial(convert, b, topic, len(rows))))
-    speeds = {kind: len(rows) / statistics.median(all_) for kind, all_ in seconds.items()}
-    context.note(", ".join(f"{kind} {v:,.0f} rows a CPU-second ({v / speeds['JSON']:.2f}x)" for kind, v in speeds.items()))
+    for turn in range(ROUNDS):
+        speeds = [(f"as {kind}", len(rows) / passes[turn], "rows/CPU-s") for kind, passes in seconds.items()]
+        figures.note(context, "the flights become a table", *speeds)
 
 
 def convert(broker: Broker, topic: str, count: int) -> None:

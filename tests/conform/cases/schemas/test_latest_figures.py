@@ -19,7 +19,7 @@ import duckdb
 import pytest
 from confluent_kafka import Producer
 
-from cases.support import engines
+from cases.support import engines, figures
 from cases.support.background import Background
 from cases.support.broker import Broker, wait_for
 from cases.support.context import Context
@@ -92,7 +92,7 @@ def state_files(broker: Broker, topic: str) -> set[Path]:
     return {file for file in broker.lake.glob(f"lipno/{topic}__latest*/**/*") if file.is_file()}
 
 
-def scan_ratios(broker: Broker, topic: str, before: int, after: int) -> str:
+def scan_ratios(broker: Broker, topic: str, before: int, after: int) -> list[figures.Metric]:
     """DuckDB's time for each scan of one snapshot over that of another, by the medians of alternating passes."""
     lake = engines.attached(broker.http)
 
@@ -105,8 +105,8 @@ def scan_ratios(broker: Broker, topic: str, before: int, after: int) -> str:
     for name, columns in SCANS.items():
         passes = [(seconds(columns, before), seconds(columns, after)) for _ in range(ROUNDS)]
         slow, fast = map(statistics.median, zip(*passes, strict=True))
-        ratios.append(f"{name} {slow:.2f} s over {fast:.2f} s ({slow / fast:.2f}x)")
-    return ", ".join(ratios)
+        ratios.append((name, slow / fast, "x"))
+    return ratios
 
 
 def snapshots(broker: Broker, topic: str) -> list[Any]:
@@ -131,14 +131,15 @@ def test_plain(context: Context) -> None:
             load(b, topic, keys)
             seconds[keys].append(cpu_of_state_table(b, topic))
         few, many = map(statistics.median, seconds.values())
-        context.note(f"100,000 records take {few:.2f} CPU-s, a million {many:.2f} ({many / few:.1f}x)")
+        figures.note(context, "a first load", ("100,000 keys", few, "CPU-s"), ("a million", many, "CPU-s"))
 
         older = state_files(b, topic)
         table_bytes = sum(file.stat().st_size for file in older)
         update(b, topic, KEYS, 1_000, 1)
         catch_up(b, topic)
         written = sum(file.stat().st_size for file in state_files(b, topic) - older)
-        context.note(f"1,000 updates write {written / 1e6:.3f} MB with all metadata; the table has {table_bytes / 1e6:.1f} MB")
+        sizes = [("written, with all metadata", written / 1e6, "MB"), ("the table", table_bytes / 1e6, "MB")]
+        figures.note(context, "1,000 updates of a million rows", *sizes)
 
         for turn in range(2, 2 + ROUNDS):
             update(b, topic, KEYS, int(KEYS * WORN * 0.95 / ROUNDS), turn)
@@ -147,7 +148,7 @@ def test_plain(context: Context) -> None:
         alter(b.bootstrap, topic, lake_latest_write_mode="copy-on-write")
         wait_for("the deletes are folded in", lambda: latest(b, topic)["deletes"] == 0)
         ratios = scan_ratios(b, topic, worn.snapshot_id, snapshots(b, topic)[-1].snapshot_id)
-        context.note(f"DuckDB with {deletes_of(worn):,} deletes over none: {ratios}")
+        figures.note(context, f"DuckDB's scan of that table with {deletes_of(worn) / KEYS:.0%} of deletes, over none", *ratios)
 
 
 @dataclass
@@ -210,10 +211,8 @@ def test_many_keys(context: Context) -> None:
         with watched(b) as peaks:
             seconds = cpu_of_state_table(b, "t")
         rows_written = sum(int(snapshot.summary["added-records"]) for snapshot in snapshots(b, "t"))
-        context.note(
-            f"a first load of {MANY_KEYS:,} keys: {seconds:.0f} CPU-s, {peaks.memory >> 20} MiB,"
-            f" each row written {rows_written / MANY_KEYS:.1f} times"
-        )
+        costs = [("CPU", seconds, "CPU-s"), ("memory", peaks.memory >> 20, "MiB")]
+        figures.note(context, f"a first load of {MANY_KEYS:,} keys", *costs, ("each row written", rows_written / MANY_KEYS, "x"))
 
         # This skips most of the quiet time before deletes are folded in.
         update(b, "t", MANY_KEYS, int(MANY_KEYS * WORN * 0.8), 1)
@@ -222,18 +221,21 @@ def test_many_keys(context: Context) -> None:
         with watched(b) as peaks:
             sent = change_until_folded(b)
             catch_up(b, "t")
-        context.note(
-            f"{sent.count / sent.seconds:,.0f} changes a second for {sent.seconds:.0f} s, until all is folded in:"
-            f" at most {peaks.lag_s:.1f} s behind,"
-            f" {peaks.memory >> 20} MiB, {cpu_of(b.process.pid) - before:.0f} CPU-s. That is due every"
-            f" {MANY_KEYS * WORN / CHANGES_A_SECOND:.0f} s"
+        figures.note(
+            context,
+            "changes to these, until upkeep has written all files again",
+            ("rate", sent.count / sent.seconds, "1/s"),
+            ("behind the topic's table, at most", peaks.lag_s, "s"),
+            ("memory", peaks.memory >> 20, "MiB"),
+            ("CPU", (cpu_of(b.process.pid) - before) / sent.seconds, "cores"),
         )
         expect(engines.attached(b.http).execute("SELECT count(*) FROM lake.lipno.t_latest").fetchall(), [(MANY_KEYS,)])
 
         history = snapshots(b, "t")
         worn = max(history, key=deletes_of)
         ratios = scan_ratios(b, "t", worn.snapshot_id, history[0].snapshot_id)
-        context.note(f"DuckDB with {deletes_of(worn):,} deletes over none: {ratios}")
+        share = deletes_of(worn) / MANY_KEYS
+        figures.note(context, f"DuckDB's scan of that table at its most deletes, {share:.0%}, over none", *ratios)
 
 
 def envelope(name: str, fields: dict[str, Any]) -> dict[str, Any]:
@@ -300,5 +302,6 @@ def test_events(context: Context) -> None:
                 time.sleep(0.2)
             behind.append(time.monotonic() - began)
         assert b.lake_command("verify", "t")["latest"]["rows"] == KEYS
-    context.note(f"{inserts:,.0f} inserts and {updates:,.0f} updates of random keys a CPU-second")
-    context.note(f"at most {max(behind):.1f} s behind, with commits each second")
+    speeds = [("inserts", inserts, "rows/CPU-s"), ("updates of random keys", updates, "rows/CPU-s")]
+    lag = ("behind with commits each second, at most", max(behind), "s")
+    figures.note(context, "Debezium's events with copy-on-write", *speeds, lag)

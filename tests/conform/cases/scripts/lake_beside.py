@@ -21,6 +21,7 @@ import urllib.error
 import urllib.request
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
@@ -30,11 +31,12 @@ from cases.support.background import Background
 from cases.support.broker import Broker, wait_for
 from cases.support.paths import ROOT
 from cases.support.ports import free_port
-from cases.support.speed import cpu_of, freshness, percentiles
-from cases.support.topics import create
+from cases.support.speed import cpu_of, freshness, memory_of, percentiles
+from cases.support.topics import create, delete, get
 
 PEERS = ROOT / "benches" / "peers"
 PARTITIONS = 4
+STREAM_RECORDS_A_SECOND = 10_000
 
 
 class Side:
@@ -43,6 +45,12 @@ class Side:
     def ask(self, what, topic):
         """An aggregate over the table, or None while there is no such table or column."""
         raise NotImplementedError
+
+    def pids(self):
+        raise NotImplementedError
+
+    def cpu(self):
+        return {name: cpu_of(pid) for name, pid in self.pids().items()}
 
     def newest(self):
         found = self.ask("max(n)", "fresh")
@@ -55,13 +63,19 @@ class Lipno(Side):
     name = "Lipno"
 
     def __init__(self, folder, binary):
-        self.broker = Broker(binary, folder, ["lake.commit.interval.ms=1000"])
+        self.broker = Broker(binary, folder)
         self.duckdb = None
 
     bootstrap = property(lambda self: self.broker.bootstrap)
 
     def create(self, topic):
         create(self.bootstrap, topic, PARTITIONS, lake_mode="off", lake_format="typed")
+
+    def create_with_defaults(self, topic):
+        create(self.bootstrap, topic, PARTITIONS)
+
+    def switch_off(self, topic):
+        delete(self.bootstrap, topic)
 
     def switch_on(self, topic, interval_ms):
         resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
@@ -80,8 +94,8 @@ class Lipno(Side):
             self.duckdb = None
             return None
 
-    def cpu(self):
-        return {"all": cpu_of(self.broker.process.pid)}
+    def pids(self):
+        return {"all": self.broker.process.pid}
 
     def kill(self):
         self.broker.kill()
@@ -159,6 +173,14 @@ class Sink(Side):
     def create(self, topic):
         create(self.bootstrap, topic, PARTITIONS)
 
+    def create_with_defaults(self, topic):
+        self.create(topic)
+        self.switch_on(topic, None)
+
+    def switch_off(self, topic):
+        assert get(f"127.0.0.1:{self.rest}", f"/connectors/{topic}", "DELETE")[0] == 204
+        self.connectors.remove(topic)
+
     def switch_on(self, topic, interval_ms):
         warehouse = self.folder / "warehouse"
         config = {
@@ -168,7 +190,7 @@ class Sink(Side):
             "iceberg.tables": f"lake.{topic}",
             "iceberg.tables.auto-create-enabled": "true",
             "iceberg.tables.evolve-schema-enabled": "true",
-            "iceberg.control.commit.interval-ms": str(interval_ms),
+            **({"iceberg.control.commit.interval-ms": str(interval_ms)} if interval_ms else {}),
             "iceberg.catalog.type": "hadoop",
             "iceberg.catalog.warehouse": str(warehouse),
             "consumer.override.auto.offset.reset": "earliest",
@@ -189,8 +211,8 @@ class Sink(Side):
             self.trouble = str(e)
             return None
 
-    def cpu(self):
-        return {"worker": cpu_of(self.worker.pid), "broker": cpu_of(self.kafka.pid)}
+    def pids(self):
+        return {"worker": self.worker.pid, "broker": self.kafka.pid}
 
     def kill(self):
         self.worker.send_signal(signal.SIGKILL)
@@ -250,6 +272,46 @@ def backlog(side, topic, times):
         **per_gb,
         "parquet_over_raw": side.bytes(topic) / size,
     }
+
+
+def stream(side: Any, seconds: int) -> list[figures.Metric]:
+    """The whole job with default settings: flights arrive at a steady rate, and all counts until the last one is a row."""
+    from flights.data import flights
+
+    values = [value for _, _, value in flights()]
+    total = STREAM_RECORDS_A_SECOND * seconds
+    producer = Producer({"bootstrap.servers": side.bootstrap})
+    side.create_with_defaults("stream")
+    before = sum(side.cpu().values())
+    began = time.monotonic()
+
+    def produce() -> None:
+        for n in range(total):
+            if n % 100 == 0:
+                producer.poll(0)
+                time.sleep(max(0, began + n / STREAM_RECORDS_A_SECOND - time.monotonic()))
+            producer.produce("stream", values[n % len(values)])
+        assert producer.flush(120) == 0
+
+    sender = Background(produce)
+    rows = 0
+    longest_wait = 0.0
+    memory = 0
+    while rows < total:
+        assert time.monotonic() < began + seconds + 900, f"{rows} of {total} rows"
+        time.sleep(2)
+        longest_wait = max(longest_wait, time.monotonic() - began - rows / STREAM_RECORDS_A_SECOND)
+        memory = max(memory, sum(map(memory_of, side.pids().values())))
+        rows = (side.ask("count(*)", "stream") or [0])[0]
+    sender.join()
+
+    gigabytes = sum(len(values[n % len(values)]) for n in range(total)) / 1e9
+    return [
+        ("CPU", (sum(side.cpu().values()) - before) / gigabytes, "CPU-s/GB"),
+        ("memory", memory / 2**20, "MiB"),
+        ("longest wait for a committed row", longest_wait, "s"),
+        ("Parquet", side.bytes("stream") / 1e6 / gigabytes, "MB/GB"),
+    ]
 
 
 def kills(side, times, seed=11):
@@ -335,6 +397,10 @@ def main():
             told = partial(figures.write, a.out, side.name)
             # A first one warms the JVM up.
             backlog(side, "first", 2)
+            side.switch_off("first")
+            # The sink commits every five minutes, so little of this time is a wait for its commit.
+            told("10,000 flights a second become rows, with default settings", stream(side, 280 if a.full else 20))
+            side.switch_off("stream")
             cpu = sum(v for k, v in backlog(side, "second", 3 if a.full else 1).items() if k.endswith("per_gb"))
             told("flights as JSON become a typed table", [("CPU", cpu, "CPU-s/GB")])
             side.create("fresh")

@@ -27,6 +27,7 @@ from cases.support.topics import alter, create, delete, get, send
 ORDERS = 1_000_000
 PARTITIONS = 6
 PASSES = 5
+FORMATS = {"typed": "`lake.format=typed`", "raw+typed": "by default, which also keeps the bytes"}
 PLACES = [("CZ", "Prague"), ("DE", "Berlin"), ("FR", "Lyon"), ("US", "Austin"), ("JP", "Osaka"), ("BR", "Recife"), ("PL", "Lodz")]
 
 
@@ -117,7 +118,7 @@ def main() -> None:
         builds = {"Lipno": args.broker, **({"before": args.before} if args.before else {})}
         settings = ["lake.commit.interval.ms=200", "lake.verify.sample.rows=0"]
         brokers = {name: stack.enter_context(Broker(binary, Path(folder) / name, settings)) for name, binary in builds.items()}
-        turns = [("DuckDB", "typed"), *((name, lake_format) for lake_format in ("typed", "raw+typed") for name in brokers)]
+        turns = [("DuckDB", "typed"), *((name, lake_format) for lake_format in FORMATS for name in brokers)]
         speeds: dict[tuple[str, str], list[float]] = {turn: [] for turn in turns}
         for n in range(1 + PASSES):
             for name, lake_format in turns[:: 1 if n % 2 else -1]:
@@ -125,7 +126,9 @@ def main() -> None:
                 if n > 0:
                     speeds[name, lake_format].append(megabytes / seconds)
                     metrics = [("speed", megabytes / seconds, "MB/CPU-s"), ("files", size / 1e6, "MB")]
-                    figures.write(args.out, name, f"a million JSON orders to Parquet, {lake_format}", metrics)
+                    # DuckDB's one way is the peer of both formats.
+                    for shown in FORMATS if name == "DuckDB" else [lake_format]:
+                        figures.write(args.out, name, f"a million JSON orders to Parquet, {FORMATS[shown]}", metrics)
         for (name, lake_format), passes in speeds.items():
             ratio = statistics.median(passes) / statistics.median(speeds["DuckDB", "typed"])
             print(f"median: {name}, {lake_format}: {statistics.median(passes):.0f} MB/CPU-s, {ratio:.2f} of DuckDB's")

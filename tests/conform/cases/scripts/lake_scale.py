@@ -11,10 +11,11 @@ from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 
+from confluent_kafka import Consumer, TopicPartition
+
 from cases.scripts.lake_convert import orders, table_of
 from cases.support import figures
 from cases.support.broker import Broker, wait_for
-from cases.support.clients import confluent
 from cases.support.clock import DAY, clock_of
 from cases.support.cold import COLD, QUICK, wait_released
 from cases.support.lake_usage import counted_minio, replay_of_shared_files
@@ -26,6 +27,8 @@ BACKLOG_REPEATS = 6
 BACKLOG_PASSES = 3
 FILES_A_DAY = 1_000
 REPEATS = 50
+# So many large records begin an aged table, so that no read ahead reaches its made-up files.
+FIRST_RECORDS = 100
 NO_UPKEEP = "lake.upkeep.interval.ms=3600000"
 
 
@@ -89,12 +92,12 @@ def make_aged_table(options: argparse.Namespace, broker: Broker, files: int) -> 
     restart(broker, settings, {"LD_PRELOAD": shim, "RING_CLOCK_SECONDS": str(-files // FILES_A_DAY * DAY)})
     create(broker.bootstrap, "t", **COLD, lake_format="raw", message_timestamp_after_max_ms=2**62)
     wait_for_lake(broker.lake_command, "t")
-    commit(broker, [b"first"])
+    commit(broker, [b"first" * 100_000] * FIRST_RECORDS)
 
     restart(broker, settings, {})
     commit(broker, [b"x"] * (files - 2))
     commit(broker, [b"last"])
-    wait_released(broker, "t", files)
+    wait_released(broker, "t", FIRST_RECORDS + files - 1)
     metadata = json.loads(get(broker.http, "/v1/namespaces/lipno/tables/t")[2])["metadata-location"]
     assert broker.stop() == 0
     subprocess.run([options.age, metadata.removeprefix("file://")], check=True)
@@ -114,26 +117,35 @@ def costs_of_aged_table(broker: Broker) -> dict[str, float]:
         send(broker.bootstrap, "t", [b"live"])
         assert get(broker.http, "/v1/namespaces/lipno_live/tables/t")[0] == 200
 
-    def commit_and_wait() -> None:
-        commit(broker, [b"new"])
-        time.sleep(1)
+    def commit_one(then_seconds: float = 0) -> None:
+        """The hint follows the commit's save, and looking at it costs the broker nothing."""
+        hint = broker.lake / "lipno/t/metadata/version-hint.text"
+        before = hint.read_text()
+        send(broker.bootstrap, "t", [b"new"])
+        wait_for("the commit", lambda: hint.read_text() != before)
+        time.sleep(then_seconds)
 
-    # Each commit is saved, too.
-    broker.settings = ["lake.commit.interval.ms=100", "lake.saves.interval.ms=100", NO_UPKEEP]
+    def read_first() -> None:
+        consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "g", "queued.min.messages": 1})
+        consumer.assign([TopicPartition("t", 0, 0)])
+        assert consumer.consume(1, 60)[0].offset() == 0
+        consumer.close()
+
+    saves = ["lake.commit.interval.ms=100", "lake.saves.interval.ms=100"]
+    broker.settings = [*saves, NO_UPKEEP]
     broker.start()
-    commit(broker, [b"new"])
-    time.sleep(5)
+    commit_one(5)
     costs["start, until 5 s after the first commit"] = 1_000 * cpu(broker)
-    measure("the first cold record", lambda: confluent.consume(broker.bootstrap, "t", 1, [0], 1))
-    measure("a commit with its save", lambda: commit(broker, [b"new"]), REPEATS)
+    measure("the first cold record", read_first)
+    measure("a commit with its save", commit_one, REPEATS)
     measure("a status", lambda: table_of(broker, "t"), REPEATS)
     alter(broker.bootstrap, "t", lake_commit_interval_ms="3600000")
     measure("a live load", load_live, REPEATS)
 
     alter(broker.bootstrap, "t", lake_commit_interval_ms="100")
-    restart(broker, ["lake.upkeep.interval.ms=1000", "lake.verify.sample.rows=0"], {})
+    restart(broker, [*saves, "lake.upkeep.interval.ms=1000", "lake.verify.sample.rows=0"], {})
     time.sleep(5)
-    measure("a commit and a pass of maintenance", commit_and_wait, 10)
+    measure("a commit and a pass of maintenance", lambda: commit_one(1), 10)
     return costs
 
 

@@ -18,7 +18,7 @@ from confluent_kafka import Producer
 
 from cases.sql.tpch import tpch
 from cases.sql.usage import cpu_seconds, peak, until_quiet
-from cases.support import engines
+from cases.support import engines, figures
 from cases.support.broker import Broker
 from cases.support.context import Context
 from cases.support.latency import p99_ms, warm_up
@@ -67,6 +67,11 @@ def median_costs(sides: list[Side], sql: str, passes: int) -> list[Cost]:
 
     by_side = zip(*[[side.cost(sql) for side in sides] for _ in range(passes)], strict=True)
     return [Cost(*map(statistics.median, zip(*costs, strict=True))) for costs in by_side]
+
+
+def note_costs(context: Context, what: str, ours: Cost, theirs: Cost, peer: str = "DuckDB") -> None:
+    for system, cost in ((peer, theirs), ("Lipno", ours)):
+        figures.note(context, what, ("time", cost.seconds, "s"), ("CPU", cost.cpu, "CPU-s"), system=system)
 
 
 def seconds(work: Callable[[], object]) -> float:
@@ -138,8 +143,8 @@ def while_querying(context: Context, broker: Broker) -> None:
         assert process.is_alive()
         process.kill()
         process.join()
-    a, b = statistics.median(alone), statistics.median(beside)
-    context.note(f"p99 of produce {a:.2f} ms alone and {b:.2f} ms beside the query: {b / a:.2f} times")
+    for a, b in zip(alone, beside, strict=True):
+        figures.note(context, "p99 of durable produce", ("alone", a, "ms"), ("while the first query loops", b, "ms"))
 
 
 def until_idle(broker: Broker) -> float:
@@ -175,8 +180,9 @@ def test_large(context: Context) -> None:
             with connect(port) as c:
                 rows(c, "SELECT 1")
 
-        context.note(f"connect and SELECT 1: {1000 * statistics.median(seconds(first_query) for _ in range(200)):.2f} ms")
-        context.note(f"idle: {peak(child_of(broker)) / 1e6:.0f} MB")
+        first_ms = 1000 * statistics.median(seconds(first_query) for _ in range(200))
+        idle = ("memory", peak(child_of(broker)) / 1e6, "MB")
+        figures.note(context, "an idle `lipno-sql`", ("connect and `SELECT 1`", first_ms, "ms"), idle)
         create(broker.bootstrap, "events", 2, retention_bytes=1 << 28, segment_bytes=1 << 27)
         at = f"strftime(TIMESTAMP '2026-06-01' + to_milliseconds(i * 86400000 // {count}), '%Y-%m-%dT%H:%M:%S.%gZ')"
         columns = f"i AS id, {at} AS happened, 'C' || hash(i) % 50 AS country, "
@@ -184,11 +190,9 @@ def test_large(context: Context) -> None:
         for first in range(0, count, 5_000_000):
             load(broker, d, "events", f"SELECT {columns} FROM range({first}, {min(first + 5_000_000, count)}) t(i)")
         settle(broker, "events")
-        for name, (ours, theirs) in zip(("grouped", "last hour"), beside_duckdb(broker, [GROUPED, LAST_HOUR], 5), strict=True):
-            context.note(
-                f"{name}: {ours.seconds:.3f} s, DuckDB {theirs.seconds:.3f} s: {ours.seconds / theirs.seconds:.2f} times"
-            )
-        context.note(f"{peak(child_of(broker)) / 1e6:.0f} MB so far")
+        names = (f"filter and group by over {count // 10**6} million rows", "the last hour of that day, grouped")
+        for name, (ours, theirs) in zip(names, beside_duckdb(broker, [GROUPED, LAST_HOUR], 5), strict=True):
+            note_costs(context, name, ours, theirs)
         while_querying(context, broker)
         psql: list[Any] = [
             Path(context.values["postgres"]).with_name("psql"),
@@ -204,8 +208,8 @@ def test_large(context: Context) -> None:
         )
         assert said[:2] == ["COPY", str(count)], said
         took, most = time.monotonic() - began, peak(child_of(broker))
-        context.note(f"SELECT * of {int(said[2]) / 1e9:.1f} GB in {took:.0f} s: at most {most / 1e6:.0f} MB")
-        context.note(f"a cancelled query is gone after {until_idle(broker):.3f} s")
+        figures.note(context, f"`SELECT *` of {int(said[2]) / 1e9:.0f} GB", ("time", took, "s"), ("memory", most / 1e6, "MB"))
+        figures.note(context, "a cancel", ("until the query's threads have stopped", 1000 * until_idle(broker), "ms"))
 
 
 @pytest.mark.case("sql: figures: TPC-H at scale 1")
@@ -223,9 +227,10 @@ def test_of_tpch(context: Context) -> None:
         settle(broker, *columns)
         times = beside_duckdb(broker, queries, 3)
     context.note(" ".join(f"{ours.seconds:.2f}/{theirs.seconds:.2f}" for ours, theirs in times))
-    of_time = statistics.geometric_mean(ours.seconds / theirs.seconds for ours, theirs in times)
-    of_cpu = statistics.geometric_mean(ours.cpu / theirs.cpu for ours, theirs in times)
-    context.note(f"geometric mean: {of_time:.2f} times DuckDB's time, and {of_cpu:.2f} times its CPU")
+    means = [Cost(*map(statistics.geometric_mean, zip(*side, strict=True))) for side in zip(*times, strict=True)]
+    note_costs(context, "TPC-H at scale 1, geometric mean of the 22 queries", means[0], means[1])
+    ours, theirs = max(times, key=lambda costs: costs[0].seconds / costs[1].seconds)
+    note_costs(context, f"its worst, query {times.index([ours, theirs]) + 1}", ours, theirs)
 
 
 @pytest.mark.case("sql: figures: functions over 10 million rows")
@@ -250,7 +255,7 @@ def test_of_functions(context: Context) -> None:
         costs = beside_duckdb(broker, list(BY_FUNCTIONS.values()), 3)
 
     for name, (ours, theirs) in zip(BY_FUNCTIONS, costs, strict=True):
-        context.note(f"{name}: {ours.cpu:.2f} s of CPU, DuckDB {theirs.cpu:.2f} s: {ours.cpu / theirs.cpu:.2f} times")
+        note_costs(context, f"filter and group 10 million rows by functions of {name}", ours, theirs)
 
 
 @pytest.mark.case("sql: figures: EXISTS over the arrays of a million rows")
@@ -276,4 +281,4 @@ def test_of_exists(context: Context) -> None:
         ]
         ours, theirs = median_costs(sides, IN_ARRAY, 5)
 
-    context.note(f"{ours.cpu:.3f} s of CPU, PostgreSQL {theirs.cpu:.3f} s: {ours.cpu / theirs.cpu:.2f} times")
+    note_costs(context, "`EXISTS` over `unnest` in a million rows, beside PostgreSQL", ours, theirs, "PostgreSQL")

@@ -151,13 +151,12 @@ class ReplayCost:
 
 
 def replay_of_shared_files(binary: str, folder: Path, store: CountingProxy, partitions: int, commits: int) -> ReplayCost:
-    """What one consumer makes a new process fetch of a cold topic whose quiet partitions share merged files."""
+    """What one consumer makes a new process fetch of a cold topic whose quiet partitions share files."""
     with Broker(binary, folder, [*store.settings, *QUICK]) as broker:
         create(broker.bootstrap, "t", partitions, **COLD, lake_commit_interval_ms=500)
         feed = PartitionFeed(broker, "t", partitions)
         for _ in range(commits):
             feed.commit(20, 2_400)
-        wait_for("a merge", lambda: status(broker, "t")["files"] < commits)
         wait_released(broker, "t", feed.rows)
 
         assert broker.stop() == 0

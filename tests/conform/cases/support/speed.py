@@ -26,8 +26,12 @@ def cpu_of(pid):
 
 
 def memory(broker):
+    return memory_of(broker.process.pid)
+
+
+def memory_of(pid: int) -> int:
     """Resident memory that belongs to nobody else, in bytes."""
-    text = Path(f"/proc/{broker.process.pid}/status").read_text()
+    text = Path(f"/proc/{pid}/status").read_text()
     return next(int(line.split()[1]) for line in text.splitlines() if line.startswith("RssAnon")) * 1024
 
 
