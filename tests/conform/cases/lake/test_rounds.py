@@ -1,12 +1,13 @@
 """When a topic's waiting records are committed."""
 
 import pytest
-from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 
 from cases.support import engines
 from cases.support.broker import Broker, wait_for
 from cases.support.context import Context
+from cases.support.lake_cluster import world
 from cases.support.lake_usage import PartitionFeed
 from cases.support.published import metric
 from cases.support.schemas import status
@@ -45,3 +46,25 @@ def test_trimmed_failure(context: Context) -> None:
         for deleted in admin.delete_records([TopicPartition("t", 0, 1)]).values():
             deleted.result(30)
         wait_for(lambda: f"the row: {status(broker, 't')}", lambda: status(broker, "t")["rows"] == 1)
+
+
+@pytest.mark.case("lake rounds: a busy partition of any broker ends the quiet interval of all")
+def test_busy_elsewhere(context: Context) -> None:
+    with world(context, "shared folder", own=["lake.commit.interval.ms=500"]) as (cluster, _):
+        first = cluster.brokers[0]
+        topic = NewTopic("t", 3, replica_assignment=[[1], [2], [3]])
+        admin = AdminClient({"bootstrap.servers": first.bootstrap})
+        admin.create_topics([topic])["t"].result(30)
+        feed = PartitionFeed(first, "t", 3)
+        feed.commit()
+        alter(first.bootstrap, "t", lake_commit_quiet_interval_ms="3600000")
+        feed.send()
+        producer = Producer({"bootstrap.servers": first.bootstrap})
+
+        def have_quiet_ones_rows() -> bool:
+            producer.produce("t", b"x" * 300_000, partition=1)
+            assert producer.flush(30) == 0
+            offsets = first.lake_command("offsets", "t")["offsets"]
+            return bool(offsets["0"] == offsets["2"] == 2)
+
+        wait_for("the rows of the quiet partitions", have_quiet_ones_rows, 30)

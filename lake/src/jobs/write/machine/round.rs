@@ -45,6 +45,8 @@ pub struct RoundView {
     pub interval_ms: i64,
     /// The interval while `is_quiet` holds.
     pub quiet_interval_ms: i64,
+    /// Changes with each commit of rows to the table.
+    pub progress: i64,
     pub role: RoundRole,
 }
 
@@ -72,6 +74,8 @@ enum Borrowing {
 pub struct RoundMachine {
     /// Since when records have waited.
     since_ms: Option<i64>,
+    /// The table's progress after the commit of the round before.
+    progress: i64,
     borrowing: Borrowing,
     reminded_ms: Option<i64>,
     /// When records were first lent in this round.
@@ -118,7 +122,13 @@ impl RoundMachine {
             self.borrowing = Borrowing::No;
         }
 
-        let wait_ms = if view.is_quiet { view.quiet_interval_ms } else { view.interval_ms };
+        // That commit may still be under way when records begin to wait. A later one is of another broker's busy partitions.
+        if self.since_ms.is_none_or(|since_ms| now_ms - since_ms <= view.interval_ms / 2) {
+            self.progress = view.progress;
+        }
+        let is_table_quiet = view.is_quiet && view.progress == self.progress;
+
+        let wait_ms = if is_table_quiet { view.quiet_interval_ms } else { view.interval_ms };
         let overdue_ms = self.since_ms.map(|since_ms| (now_ms - since_ms).saturating_sub(wait_ms));
         let overdue_ms = overdue_ms.filter(|overdue_ms| *overdue_ms >= 0);
 
@@ -180,6 +190,7 @@ mod tests {
             is_urgent: false,
             interval_ms,
             quiet_interval_ms: interval_ms,
+            progress: 0,
             role,
         }
     }
@@ -201,6 +212,15 @@ mod tests {
             [Wait, Wait, Cut, Wait, Wait]
         );
         assert_eq!(round.step(999_001, &RoundView { is_quiet: false, ..view }), Cut);
+    }
+
+    #[test]
+    fn another_brokers_commit_ends_the_longer_wait_but_not_that_of_the_round_before() {
+        let view = |progress| RoundView { quiet_interval_ms: 900_000, progress, ..quiet(RoundRole::Alone) };
+        let round = &mut RoundMachine::default();
+        assert_eq!(round.step(0, &view(1)), Wait);
+        assert_eq!(steps(round, view(2), [1_000, 100_000]), [Wait, Wait]);
+        assert_eq!(round.step(101_000, &view(3)), Cut);
     }
 
     #[test]

@@ -189,7 +189,10 @@ impl WriteTask {
             }
         }
 
-        let has_rows = image.lake.get(&topic).is_some_and(|table| !table.offsets.is_empty());
+        let table = image.lake.get(&topic);
+        let has_rows = table.is_some_and(|table| !table.offsets.is_empty());
+        let with_rare_commits =
+            table.filter(|_| config.lake_quiet_interval_ms > config.lake_commit_interval_ms);
         let longest_ms = if has_rows { i64::MAX } else { FIRST_MS };
         RoundView {
             is_waiting,
@@ -199,6 +202,8 @@ impl WriteTask {
             is_urgent: is_waiting && (entry.is_closed || self.broker.hurry.has(topic)),
             interval_ms: config.lake_commit_interval_ms.min(longest_ms),
             quiet_interval_ms: config.lake_quiet_interval_ms.min(longest_ms),
+            progress: with_rare_commits
+                .map_or(0, |table| table.offsets.values().fold(0, |sum, end| end.wrapping_add(sum))),
             role: self.role_in(image, topic, &config),
         }
     }
