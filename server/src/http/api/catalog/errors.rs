@@ -50,7 +50,7 @@ impl Failure {
     }
 
     pub fn no_warehouse(name: &str) -> Failure {
-        let message = format!("there is no warehouse {}; leave it empty", shown(name));
+        let message = format!("there is no warehouse {}; leave it empty, or name lipno", shown(name));
         Failure::new(StatusCode::NOT_FOUND, "NoSuchWarehouseException", message)
     }
 
