@@ -35,7 +35,8 @@ pub struct LakeConfig {
     /// `None`: the default for the kind of store.
     pub live_interval_ms: Option<i64>,
     pub live_wait_ms: u64,
-    pub compresses_metadata: bool,
+    /// `None`: each table says whether it may be.
+    pub compresses_metadata: Option<bool>,
     /// `None`: by the machine's cores and memory.
     pub convert_threads: Option<u32>,
     pub orphan_age_ms: i64,
@@ -70,7 +71,9 @@ impl LakeConfig {
             publish_interval_ms: r.number("lake.publish.interval.ms")?,
             live_interval_ms: r.optional_number("lake.live.interval.ms")?,
             live_wait_ms: r.number("lake.live.wait.ms")?,
-            compresses_metadata: r.word("lake.metadata.compression")? == "gzip",
+            compresses_metadata: Some(r.word("lake.metadata.compression")?)
+                .filter(|word| *word != "auto")
+                .map(|word| word == "gzip"),
             convert_threads: r.optional_number("lake.convert.threads")?,
             orphan_age_ms: r.number("lake.orphan.age.ms")?,
             hold_free_percent: r.number("lake.retention.hold.free.percent")?,

@@ -6,6 +6,8 @@ use flate2::Compression;
 use flate2::read::{GzDecoder, GzEncoder};
 use std::io::{self, Read};
 
+/// A table has this property if its readers were never promised plain files.
+pub const MAY_COMPRESS: &str = "lipno.metadata.may-compress";
 /// No JSON text, and no Avro file, begins with these bytes.
 const MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// A snapshot is mostly random ids, so higher levels save only a few percent.

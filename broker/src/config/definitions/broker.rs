@@ -235,9 +235,10 @@ static GENERAL: &[Definition] = &[
     ),
     word(
         "lake.metadata.compression",
-        "gzip",
-        OneOf(&["gzip", "none"]),
-        "How metadata files of more than 64 KB are stored in S3. The copies for readers without a catalog are never compressed.",
+        "auto",
+        OneOf(&["auto", "gzip", "none"]),
+        "How metadata files of more than 64 KB are stored in S3, from each table's next commit on. auto: with gzip, but plain in \
+         the tables that a release before format 15 has created, whose readers may not know gzip.",
     ),
     text("lake.namespace", "lipno", "Namespace of the tables."),
     long(

@@ -35,6 +35,7 @@ use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Refused};
 use tiering::columns::Columns;
 use tiering::iceberg::commit::{CommitBase, CommitInput, MetadataObject, manifests_to_merge};
+use tiering::iceberg::gzip::MAY_COMPRESS;
 use tiering::iceberg::manifest::{DataFile, EntryStatus};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::iceberg::schema::ids_in;
@@ -233,7 +234,12 @@ async fn store_version(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTa
         // `store_all` sets this if it is time to cut the history of snapshots.
         root: None,
         may_compress: lake.is_in_s3()
-            && input.broker.config.lake.compresses_metadata
+            && input
+                .broker
+                .config
+                .lake
+                .compresses_metadata
+                .unwrap_or(base.table.properties.contains_key(MAY_COMPRESS))
             && image.supports(QUIET_LEVEL),
     };
 

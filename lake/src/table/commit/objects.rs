@@ -32,7 +32,10 @@ pub(crate) async fn load(
     if record.metadata.is_empty() {
         let uuid = uuid_text(broker);
         let now_ms = broker.clock.now().wall_ms;
-        let table = TableMetadata::new(&uuid, &location, now_ms, name, &topic.to_string());
+        let mut table = TableMetadata::new(&uuid, &location, now_ms, name, &topic.to_string());
+        if !store.is_folder() {
+            table.properties.insert(gzip::MAY_COMPRESS.into(), "true".into());
+        }
         return Ok(CommitBase { table, metadata_uri: None, manifests: Vec::new() });
     }
 

@@ -27,6 +27,7 @@ from cases.support.glue import DATABASE, REGION, Glue, error
 from cases.support.lake_cluster import world
 from cases.support.lake_glue import EXPECTED, stand_ins, with_glue
 from cases.support.lake_truth import one_broker
+from cases.support.lake_usage import compressed_table
 from cases.support.published import QUICK, SWEEPS, column, metric, numbers, shown, wait_published
 from cases.support.spark import Spark
 from cases.support.topics import alter, create, delete, send, wait_for_lake
@@ -224,6 +225,21 @@ def test_in_engine(context: Context, name: str) -> None:
                 lake_types.check_sql(name, engine.rows, count, DATABASE)
 
     with_types(context, read)
+
+
+@pytest.mark.case("glue: {name} reads a compressed metadata file")
+@pytest.mark.needs("minio")
+@pytest.mark.limit(400)
+@pytest.mark.full
+@pytest.mark.parametrize("name", JVM_ENGINES)
+def test_compressed(context: Context, name: str) -> None:
+    """Through Glue, because a REST catalog's answer has the metadata itself."""
+    with with_glue(context) as (broker, glue, port):
+        feed = compressed_table(broker)
+        wait_published(broker, "t")
+        assert glue.file("t").endswith(".gz.metadata.json")
+        with start(context, name, glue, port) as engine:
+            assert engine.one(f"SELECT count(DISTINCT n) FROM lake.{DATABASE}.t") == feed.rows
 
 
 def unreliable(r: random.Random) -> Callable[[str, Callable[[], Answer]], Answer]:

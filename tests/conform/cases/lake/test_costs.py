@@ -1,5 +1,6 @@
 """What quiet topics cost in a bucket, counted by a proxy before it, and that the savings change no rows."""
 
+import gzip
 import json
 from collections import Counter
 from collections.abc import Iterator
@@ -161,3 +162,14 @@ def test_compressed_metadata(context: Context, store: CountingProxy) -> None:
         check()
         assert [json.loads(record.value)["n"] for record in confluent.consume(broker.bootstrap, "t", 1)][:3] == [0, 1, 2]
         assert metric(broker, "lipno_cold_read_bytes_total") > 0
+
+        # Without its property, the table is like one of an earlier release.
+        assert broker.stop() == 0
+        bucket = s3.client(store.port, s3.READER)
+        for key in (key for key in s3.keys(store.port) if key.endswith(".gz.metadata.json")):
+            metadata = json.loads(gzip.decompress(bucket.get_object(Bucket=s3.BUCKET, Key=key)["Body"].read()))
+            del metadata["properties"]["lipno.metadata.may-compress"]
+            bucket.put_object(Bucket=s3.BUCKET, Key=key, Body=gzip.compress(json.dumps(metadata).encode()))
+        broker.start()
+        feed.commit()
+        assert ".gz." not in status(broker, "t")["metadata"]
