@@ -48,7 +48,7 @@ const USAGE: &str = "usage: cargo xtask <task>
                       the same with three brokers, and faults of disks and network
   bench [OPTIONS]     load on one broker; `bench --help` lists them
   compare [OPTIONS]   the same load on Apache Kafka, side by side
-  figures [SUITE...]  measures what the manual publishes; all suites take about four hours
+  figures [SUITE...]  measures what the manual publishes; all suites take about three hours
   dist [--binary FILE] [--version VERSION] [--try]
                       tar ball, Debian package and container image; --try: installs and runs them
   bench-lake [--beside | --convert | --mix | --quiet | --scale] [--full] [--out FILE]

@@ -1,4 +1,4 @@
-"""What quiet topics cost: `cargo xtask bench-lake --quiet [bill | bill-cluster | bill-rare | metadata | thousand | creation]...`.
+"""What quiet topics cost: `cargo xtask bench-lake --quiet [bills | metadata | thousand | creation]...`.
 
 Measures, asserts nothing. Settings are the defaults, unless a row names another. `--faster N` divides all intervals of the bills
 by N, for a quick look.
@@ -10,6 +10,8 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
+from dataclasses import dataclass
 from pathlib import Path
 
 from confluent_kafka import Producer
@@ -38,7 +40,14 @@ RARE_COMMITS_MS = 900_000
 COMMITS = 1_100
 
 
-def bill(options: argparse.Namespace, folder: Path, count: int, is_rare: bool) -> None:
+@dataclass(frozen=True)
+class Bill:
+    what: str
+    by_job: JobUsage
+    dollars: float
+
+
+def bill(options: argparse.Namespace, folder: Path, count: int, is_rare: bool) -> Bill:
     faster = options.faster
     config = COLD | ({"lake.commit.quiet.interval.ms": str(RARE_COMMITS_MS // faster)} if is_rare else {})
     group = TopicGroup("cold", 100, 6, faster / 5, config)
@@ -54,12 +63,21 @@ def bill(options: argparse.Namespace, folder: Path, count: int, is_rare: bool) -
             store.take()
             before = JobUsage.of(brokers)
             watch(brokers, BILL_SECONDS / faster)
-            JobUsage.of(brokers).since(before).show(BILL_SECONDS)
+            by_job = JobUsage.of(brokers).since(before)
             requests = Counter(request.kind for request in store.take())
 
     what = f"100 cold topics with 6 partitions and a record every 5 s, brokers: {count}"
-    metrics = [("requests", monthly_dollars(requests, BILL_SECONDS), "$/month")]
-    figures.write(options.out, "Lipno", what + (", a commit every 15 minutes" if is_rare else ""), metrics)
+    return Bill(what + (", a commit every 15 minutes" if is_rare else ""), by_job, monthly_dollars(requests, BILL_SECONDS))
+
+
+def bills(options: argparse.Namespace, folder: Path) -> None:
+    """Side by side, because they mostly wait."""
+    with ProcessPoolExecutor(3) as pool:
+        kinds = [(1, False), (3, False), (3, True)]
+        for running in [pool.submit(bill, options, folder / str(n), *kind) for n, kind in enumerate(kinds)]:
+            found = running.result()
+            found.by_job.show(BILL_SECONDS)
+            figures.write(options.out, "Lipno", found.what, [("requests", found.dollars, "$/month")])
 
 
 def version_of(broker: Broker, topic: str) -> tuple[int, int]:
@@ -121,9 +139,7 @@ def creation(options: argparse.Namespace, folder: Path) -> None:
 
 
 ROWS: dict[str, Callable[[argparse.Namespace, Path], None]] = {
-    "bill": lambda options, folder: bill(options, folder, 1, is_rare=False),
-    "bill-cluster": lambda options, folder: bill(options, folder, 3, is_rare=False),
-    "bill-rare": lambda options, folder: bill(options, folder, 1, is_rare=True),
+    "bills": bills,
     "metadata": metadata,
     "thousand": thousand,
     "creation": creation,
