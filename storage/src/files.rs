@@ -77,10 +77,11 @@ impl<D: Disk> FileCache<D> {
         }
     }
 
-    /// Closes what was not used since the last sweep.
+    /// Closes what was not used since the last sweep, and trims the indexes of the rest.
     pub fn sweep(&self) {
         let mut open = self.open.lock();
         open.retain(|s| s.upgrade().is_some_and(|s| !s.close_if_idle()));
+        open.iter().filter_map(Weak::upgrade).for_each(|segment| segment.trim_index());
         if open.is_empty() {
             *open = VecDeque::new();
         }

@@ -363,3 +363,33 @@ fn the_compaction_lag_closes_a_quiet_segment_also_after_a_restart() {
     assert_eq!(rig.reader().active_base(), Some(1));
     assert!(!rig.log.check_age(rig.now_ms + 10_000, Some(500)), "an empty segment has no age");
 }
+
+#[test]
+fn the_index_of_a_trickle_stays_small_in_memory_and_knows_all_times() {
+    let mut rig = Rig::new();
+    rig.log.set_config(LogConfig { segment_bytes: 1 << 30, ..CONFIG });
+    let mut times = Vec::new();
+
+    // For two hours, ten batches a minute. Each minute has a checkpoint, and a read of what is new, as by a table.
+    for _ in 0..120 {
+        let first_new = times.len();
+        for _ in 0..10 {
+            rig.now_ms += 6_000;
+            rig.append(1, 0);
+            times.push(rig.now_ms);
+        }
+        rig.checkpoint();
+        rig.files.sweep();
+
+        let entries = rig.log.active.as_ref().unwrap().state.read().entries_in_memory();
+        assert!(entries <= 50, "{entries} entries after {} batches", times.len());
+        rig.reader().append_ms_of(first_new as i64).unwrap();
+    }
+
+    // Beyond 1,024 entries, two batches share one.
+    for (offset, appended_ms) in times.iter().enumerate().take(1_024) {
+        assert_eq!(rig.reader().append_ms_of(offset as i64).unwrap(), Some(*appended_ms));
+    }
+    assert_eq!(rig.truncate(500), 500);
+    assert_eq!(rig.batches(0), Vec::from_iter((0..500).zip(times)));
+}

@@ -103,8 +103,9 @@ impl<D: Disk> Segment<D> {
                     break (index::floor(&s.index, offset), s.size);
                 }
             }
-            self.load_index()?;
+            self.read_index()?;
         };
+        self.need_index_from(start);
         let found = self.walk(start, size, |l| l.header.last_offset() >= offset)?;
         Ok(found.map_or(at_end(size), |l| BatchStart {
             position: l.position,
@@ -151,40 +152,16 @@ impl<D: Disk> Segment<D> {
 
     /// Where a search for the first timestamp >= `t` must start.
     pub fn position_by_time(&self, t: i64) -> Result<u32, LogError> {
-        loop {
-            {
-                let s = self.state.read();
-                if s.is_loaded() {
-                    return Ok(index::floor_by_time(&s.index, t));
-                }
-            }
-            self.load_index()?;
-        }
+        Ok(index::floor_by_time(&self.indexed_from(0)?.index, t))
     }
 
     /// Wall time at which the batch at `position` was appended, as far as the sparse index knows.
     pub fn append_ms_at(&self, position: u32) -> Result<Option<i64>, LogError> {
-        loop {
-            {
-                let s = self.state.read();
-                if s.is_loaded() {
-                    return Ok(index::append_ms_at(&s.index, position));
-                }
-            }
-            self.load_index()?;
-        }
+        Ok(index::append_ms_at(&self.indexed_from(position)?.index, position))
     }
 
     /// The same for all batches in `len` bytes from `start`: (distance from `start`, wall time), ascending.
     pub fn append_times(&self, start: u32, len: usize) -> Result<Vec<(usize, i64)>, LogError> {
-        loop {
-            {
-                let s = self.state.read();
-                if s.is_loaded() {
-                    return Ok(index::append_times(&s.index, start, len));
-                }
-            }
-            self.load_index()?;
-        }
+        Ok(index::append_times(&self.indexed_from(start)?.index, start, len))
     }
 }

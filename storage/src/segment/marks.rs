@@ -15,14 +15,7 @@ pub(crate) struct Mark {
 impl<D: Disk> Segment<D> {
     /// The index's marks from the last one at or before `offset` to the first that is `bytes` further, or to the end.
     pub(crate) fn marks(&self, offset: i64, bytes: u32) -> Result<Vec<Mark>, LogError> {
-        let state = loop {
-            let state = self.state.read();
-            if state.is_loaded() {
-                break state;
-            }
-            drop(state);
-            self.load_index()?;
-        };
+        let state = self.indexed_from(0)?;
         let (before, after) = state.index.split_at(state.index.partition_point(|e| e.offset <= offset));
         let of = |e: &super::index::IndexEntry| Mark { offset: e.offset, position: e.position };
         let first = before.last().map_or(Mark { offset: self.base, position: 0 }, of);

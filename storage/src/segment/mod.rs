@@ -6,6 +6,7 @@
 //! - The index is sparse and in offset order.
 //! - `tail` holds the active segment's latest batches, so that a fetch near the end walks no headers.
 //! - File and index are opened on first use and closed when idle (`files`).
+//! - While appends go on, only the part of the index that look-ups use stays in memory.
 //!
 //! Written under the partition's lock, read without it.
 
@@ -28,13 +29,13 @@ use txn_index::TxnIndex;
 use crate::disk::{Disk, DiskFile, Slice};
 use crate::error::LogError;
 use crate::files::FileCache;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use protocol::records::BatchHeader;
 use recover::{ScanFrom, scan};
 use state::Lazy;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 /// The prepared next segment, until it is used and named.
@@ -60,6 +61,8 @@ pub struct Segment<D: Disk> {
     pub state: RwLock<SegmentState>,
     /// One at a time loads, saves or rebuilds the index.
     indexing: Mutex<()>,
+    /// The lowest position that was appended or looked up since the index was last trimmed.
+    needed_from: AtomicU32,
     aborted: Mutex<TxnIndex>,
 }
 
@@ -97,6 +100,7 @@ impl<D: Disk> Segment<D> {
             pinned: AtomicBool::new(false),
             state: RwLock::new(state),
             indexing: Mutex::new(()),
+            needed_from: AtomicU32::new(0),
             aborted: Mutex::default(),
         });
         if is_open {
@@ -163,6 +167,43 @@ impl<D: Disk> Segment<D> {
         true
     }
 
+    /// Unloads the index entries that nobody has needed for minutes. A segment that gets a trickle is never idle, and would keep
+    /// the entries of a week.
+    pub(crate) fn trim_index(&self) {
+        if !self.state.read().is_trim_due() {
+            return;
+        }
+        let Some(_one) = self.indexing.try_lock() else { return };
+
+        // `pin` and `load_index` leave their marks before they look at the state.
+        let mut state = self.state.write();
+        if !self.pinned.load(Ordering::Acquire) {
+            let needed_from = self.needed_from.swap(state.size, Ordering::Relaxed);
+            state.trim_index(needed_from);
+        }
+    }
+
+    /// Keeps the next trim from unloading the index from `position` on.
+    #[inline]
+    fn need_index_from(&self, position: u32) {
+        if position < self.needed_from.load(Ordering::Relaxed) {
+            self.needed_from.fetch_min(position, Ordering::Relaxed);
+        }
+    }
+
+    /// The state, with the index from `position` on in memory.
+    fn indexed_from(&self, position: u32) -> Result<RwLockReadGuard<'_, SegmentState>, LogError> {
+        self.need_index_from(position);
+        loop {
+            let state = self.state.read();
+            if state.knows_position(position) {
+                return Ok(state);
+            }
+            drop(state);
+            self.read_index()?;
+        }
+    }
+
     /// Called before every write, while the caller holds the file; `end_write` after it, whatever became of it.
     pub(crate) fn begin_write(&self) {
         self.begun.fetch_add(1, Ordering::AcqRel);
@@ -204,6 +245,11 @@ impl<D: Disk> Segment<D> {
 
     /// Makes the index complete in memory: from its file, or from the batches if that is damaged.
     pub fn load_index(&self) -> Result<(), LogError> {
+        self.need_index_from(0);
+        self.read_index()
+    }
+
+    fn read_index(&self) -> Result<(), LogError> {
         if self.state.read().is_loaded() {
             return Ok(());
         }

@@ -16,6 +16,8 @@ use std::collections::VecDeque;
 
 /// Most batches that the tail remembers.
 const TAIL_MAX: usize = 128;
+/// The index is trimmed once in this much append time. It is above the time between two commits of a table, which reads what is new.
+const TRIM_INTERVAL_MS: u64 = 120_000;
 
 /// How much of the index is in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub struct SegmentState {
     index_saved: usize,
     /// Position of the next batch that gets an index entry.
     index_next: u32,
+    /// The last append time when the index was last trimmed.
+    trimmed_ms: i64,
     tail: VecDeque<(i64, u32)>,
     /// In order, and without overlaps.
     pub(crate) damage: Vec<Damage>,
@@ -74,6 +78,7 @@ impl SegmentState {
             lazy: Lazy::Loaded,
             index_saved: 0,
             index_next: 0,
+            trimmed_ms: -1,
             tail: VecDeque::new(),
             damage: Vec::new(),
         }
@@ -241,6 +246,11 @@ impl SegmentState {
         self.is_loaded() || self.index.first().is_some_and(|e| e.offset <= offset)
     }
 
+    /// The same for a look-up of `position`.
+    pub(super) fn knows_position(&self, position: u32) -> bool {
+        self.is_loaded() || self.index.first().is_some_and(|entry| entry.position <= position)
+    }
+
     /// First and last append time as far as they are known.
     pub(super) fn append_times(&self) -> (i64, i64) {
         let last = if self.last_append_ms >= 0 { self.last_append_ms } else { i64::MAX };
@@ -271,6 +281,11 @@ impl SegmentState {
         self.index_start() + self.index.len()
     }
 
+    #[cfg(test)]
+    pub(crate) fn entries_in_memory(&self) -> usize {
+        self.index.len()
+    }
+
     pub(crate) fn index_saved(&self) -> usize {
         self.index_saved
     }
@@ -285,13 +300,30 @@ impl SegmentState {
 
     /// Keeps in memory only what the file lacks.
     pub(super) fn unload_index(&mut self) {
-        if self.lazy == Lazy::Sealed || self.index_saved == 0 {
+        self.unload_first(self.index.len());
+    }
+
+    pub(super) fn is_trim_due(&self) -> bool {
+        self.last_append_ms.abs_diff(self.trimmed_ms) >= TRIM_INTERVAL_MS
+    }
+
+    /// Keeps in memory only what the file lacks, and what look-ups from `position` on need.
+    pub(super) fn trim_index(&mut self, position: u32) {
+        self.trimmed_ms = self.last_append_ms;
+        self.unload_first(self.index.partition_point(|entry| entry.position <= position).saturating_sub(1));
+    }
+
+    /// Unloads those of the first `count` entries in memory that the file has.
+    fn unload_first(&mut self, count: usize) {
+        let start = self.index_start();
+        let in_file = self.index_saved.saturating_sub(start).min(count);
+        if self.lazy == Lazy::Sealed || in_file == 0 {
             return;
         }
-        let in_file = self.index_saved.saturating_sub(self.index_start()).min(self.index.len());
+
         self.index.drain(..in_file);
         self.index.shrink_to_fit();
-        self.lazy = Lazy::Prefix(self.index_saved);
+        self.lazy = Lazy::Prefix(start + in_file);
     }
 
     /// What the index file ends with when the segment is sealed: an entry at its end.
