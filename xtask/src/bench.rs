@@ -101,7 +101,7 @@ fn measure_with_clients(name: &str, broker: &Path, file: &Path) -> Result<(), St
         "lake" => script("--beside --full").and_then(|()| script("--full")),
         "convert" => script("--convert"),
         "growth" => script("--quiet thousand creation").and_then(|()| script("--scale")),
-        "requests" => script("--quiet bills metadata --faster 4"),
+        "requests" => script("--quiet bills metadata"),
         "mix" => script("--mix"),
         // The case needs the tests' build too, because its history is judged by the program `crash`.
         "faults" => {
