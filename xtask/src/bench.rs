@@ -102,7 +102,7 @@ fn measure_with_clients(name: &str, broker: &Path, file: &Path) -> Result<(), St
         "convert" => script("--convert"),
         "growth" => script("--quiet thousand creation").and_then(|()| script("--scale")),
         "requests" => script("--quiet bills metadata"),
-        "mix" => script("--mix"),
+        "mix" => script("--mix --brokers 1 --minutes 60").and_then(|()| script("--mix --brokers 3")),
         // The case needs the tests' build too, because its history is judged by the program `crash`.
         "faults" => {
             conform::build().and_then(|()| conform::measure(&conform::broker(), "the published pauses", &env))

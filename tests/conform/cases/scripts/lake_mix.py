@@ -16,6 +16,8 @@ from cases.support.trickle import TopicGroup, brokers_of, create_group, tricklin
 
 DELAY_SECONDS = 0.03
 WARM_UP_SECONDS = 120
+# A shorter run has too few passes of maintenance to show whether memory is level.
+LONG_RUN_MINUTES = 60
 MIX = [TopicGroup("quiet", 1_000, 3, 0.2), TopicGroup("moderate", 20, 6, 200), TopicGroup("hot", 1, 6, 20_000)]
 
 
@@ -39,14 +41,18 @@ def measure(options: argparse.Namespace, count: int) -> None:
 
     sixth = len(used.memory_mib) // 6
     medians = [statistics.median(used.memory_mib[part * sixth : (part + 1) * sixth]) for part in range(6)]
-    print("memory in each sixth of the run, MiB:", " ".join(f"{median:.0f}" for median in medians))
 
     metrics = [
         ("CPU", used.cpu_seconds / seconds, "cores"),
-        ("peak memory of a broker", max(used.memory_mib), "MiB"),
         ("requests", monthly_dollars(requests, seconds), "$/month"),
+        ("peak memory of a broker", max(used.memory_mib), "MiB"),
     ]
-    figures.write(options.out, "Lipno", f"1,000 quiet topics, 20 moderate ones and a hot one in S3, brokers: {count}", metrics)
+    what = f"{options.minutes:g} minutes of the mix, brokers: {count}"
+    figures.write(options.out, "Lipno", what, metrics)
+
+    if options.minutes >= LONG_RUN_MINUTES:
+        sixths = [(f"sixth {part}", median, "MiB") for part, median in enumerate(medians, 1)]
+        figures.write(options.out, "Lipno", "its median memory through that time", sixths)
 
 
 def main() -> None:
