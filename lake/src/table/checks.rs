@@ -67,7 +67,7 @@ pub(crate) async fn replacement(
     removed: &BTreeSet<String>,
     added: &[DataFile],
     stop: &StopFlag,
-) -> Result<(), LakeError> {
+) -> Result<cold::Coverage, LakeError> {
     let mut ordered = removed.clone();
     ordered.retain(|uri| ArrangedFileName::parse(uri).is_none());
 
@@ -99,7 +99,7 @@ pub(crate) async fn successors(
         }
     }
 
-    cold::check_replacement(store, &replaced, &replacements, &StopFlag::default()).await
+    cold::check_replacement(store, &replaced, &replacements, &StopFlag::default()).await.map(drop)
 }
 
 /// Where each partition's last file would end if the table had these files; `None` if they overlap or leave a hole in

@@ -18,6 +18,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Refused, Retry, Stopped};
+use tiering::cold::Coverage;
 use tiering::iceberg::manifest::DataFile;
 use tiering::pool::StopFlag;
 use tiering::store::Store;
@@ -36,6 +37,8 @@ pub(crate) struct FileReplacement {
     pub(crate) dead_remove: BTreeSet<String>,
     /// The new first offset of each partition whose rows expire.
     pub(crate) starts: BTreeMap<i32, i64>,
+    /// The new files also cover offsets that were seen to have no rows.
+    pub(crate) closes_holes: bool,
 }
 
 impl FileReplacement {
@@ -106,7 +109,13 @@ impl TableJob<'_> {
 
         // A cold table may have the only copy of its records, so the new files must have all rows of the old, unless rows expire.
         if change.starts.is_empty() && !change.remove.is_empty() {
-            checks::replacement(&self.store, table, &change.remove, &change.add, self.stop).await?;
+            let coverage =
+                checks::replacement(&self.store, table, &change.remove, &change.add, self.stop).await?;
+            if coverage == Coverage::Wider && !change.closes_holes {
+                return Err(LakeError::Damaged(
+                    "the new files cover offsets that the replaced ones did not".into(),
+                ));
+            }
         }
 
         // Raft refuses a commit to a cold table without `Checked`, which says that the new files were read back.

@@ -195,7 +195,25 @@ fn a_replacement_must_have_the_same_rows() {
         ))
     };
     // Other days give other names.
-    other(&["a", "b"], EVENING + 86_400_000).unwrap();
+    assert_eq!(other(&["a", "b"], EVENING + 86_400_000).unwrap(), Coverage::Same);
     assert!(other(&["a", "x"], EVENING + 2 * 86_400_000).is_err());
     assert!(other(&["a"], EVENING + 3 * 86_400_000).is_err());
+}
+
+#[test]
+fn a_replacement_that_covers_more_offsets_is_told() {
+    let table = Table::of(&[plain(0, &["a", "b"])]);
+    let store = &table.place.store;
+    let stop = StopFlag::default();
+    let entry = ColdFileEntry::of(store, &table.done.data[0], None).unwrap();
+    let spans =
+        [crate::write::shared::PartitionSpan { partition: entry.name.partition, base: 0, end: 5, rows: 2 }];
+
+    let wider = table
+        .place
+        .rt
+        .block_on(reseal(store, "ns/t", &entry, &spans, 7, &Default::default(), &stop))
+        .unwrap();
+    let coverage = table.place.rt.block_on(check_replacement(store, &table.done.data, &[wider], &stop));
+    assert_eq!(coverage.unwrap(), Coverage::Wider);
 }

@@ -33,7 +33,7 @@ pub use consume::{RecordTime, read, times};
 pub use days::TableIndex;
 pub use file::ColdFile;
 pub use index::{ColdFileEntry, ColdIndex, FilePiece};
-pub use proof::{ComparedLog, ReadLog, check_replacement, check_same, check_sums, prove};
+pub use proof::{ComparedLog, Coverage, ReadLog, check_replacement, check_same, check_sums, prove};
 pub use reseal::reseal;
 pub use search::{SearchBounds, TimeQuery, TimeSearch};
 pub(crate) use sparse::{FetchedBytes, SparseFile};

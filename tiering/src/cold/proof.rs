@@ -386,13 +386,21 @@ fn is_covered(span: &PartitionSpan, covers: &[PartitionSpan]) -> bool {
     candidate.is_some_and(|cover| cover.partition == span.partition && span.end <= cover.end)
 }
 
+/// The offsets that new files cover, beside those of the files that they replace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Coverage {
+    Same,
+    /// Consumers would skip the further offsets, so no other file may have rows of them.
+    Wider,
+}
+
 /// Reads the files `after` back, and checks that they have the rows of the files `before` and cover their offsets.
 pub async fn check_replacement(
     store: &Store,
     before: &[DataFile],
     after: &[DataFile],
     stop: &StopFlag,
-) -> Result<(), LakeError> {
+) -> Result<Coverage, LakeError> {
     let mut old_sums = RowSums::default();
     let mut old_spans = Vec::new();
     let entries = before.iter().map(|file| entry_of(store, file)).collect::<Result<Vec<_>, _>>()?;
@@ -438,7 +446,10 @@ pub async fn check_replacement(
     if old_sums != new_sums || old_names != new_names || !covers_all {
         return Err(Damaged("the new files do not have the rows of those that they were to replace".into()));
     }
-    Ok(())
+
+    let old_spans = coalesce_spans(old_spans);
+    let is_same = new_spans.iter().all(|span| is_covered(span, &old_spans));
+    Ok(if is_same { Coverage::Same } else { Coverage::Wider })
 }
 
 /// Checks that two lists of pieces of one partition have the same rows in `offsets`. Those of `after` need checksums.

@@ -310,7 +310,7 @@ impl ProofRound<'_> {
     async fn seal_chosen_files(&self) -> Result<(), LakeError> {
         let job = self.job;
         let store = &*job.store;
-        let mut change = FileReplacement::default();
+        let mut change = FileReplacement { closes_holes: true, ..FileReplacement::default() };
 
         for ChosenFile { entry, new_spans } in self.chosen.values() {
             let Some(spans) = new_spans else {

@@ -97,7 +97,17 @@ pub async fn merge_and_expire(
 /// The files that one merge turns into a single file.
 struct MergeInputs {
     files: Vec<NamedFile>,
-    are_dead_letters: bool,
+    kind: MergeKind,
+}
+
+/// Only the plan knows this: files of one partition may have other files' offsets between them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MergeKind {
+    /// The result covers all offsets from the first input to the last.
+    Neighbours,
+    /// The result's footer lists the offsets that it covers.
+    Shared,
+    DeadLetters,
 }
 
 /// One pass of merges and expiry over a table.
@@ -313,23 +323,25 @@ impl Merger<'_> {
         // A merge into a shared file comes before one within a partition. `may_share` is false if bad records are
         // dropped or become dead letters; then only files that are shared already go into one.
         let choose_from = |files: &[NamedFile]| {
-            shared::plan(files, today, apart, may_share(self.job.broker, self.job.topic))
-                .or_else(|| plan(files, today, apart))
+            let shared = shared::plan(files, today, apart, may_share(self.job.broker, self.job.topic));
+            shared.map(|files| MergeInputs { files, kind: MergeKind::Shared }).or_else(|| {
+                plan(files, today, apart).map(|files| MergeInputs { files, kind: MergeKind::Neighbours })
+            })
         };
         let may_merge_beside = marks.allow(TableWork::MergeBeside);
-        if let Some(files) = choose_from(&own) {
-            return Some(MergeInputs { files, are_dead_letters: false });
+        if let Some(inputs) = choose_from(&own) {
+            return Some(inputs);
         }
 
         // A rebuild that has begun relies on where the copies and the files of dead letters end.
         if !may_merge_beside {
             return None;
         }
-        if let Some(files) = choose_from(&copies) {
-            return Some(MergeInputs { files, are_dead_letters: false });
+        if let Some(inputs) = choose_from(&copies) {
+            return Some(inputs);
         }
         let files = plan_dead(&files.dead, &files.table, today, apart)?;
-        Some(MergeInputs { files, are_dead_letters: true })
+        Some(MergeInputs { files, kind: MergeKind::DeadLetters })
     }
 
     /// Lists the files that this pass chooses from: all, or those of some days if the table is large.
@@ -384,26 +396,24 @@ impl Merger<'_> {
         let TableJob { store, attempts, .. } = &self.job;
         let files = &inputs.files;
         let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
-        let columns = if inputs.are_dead_letters { Columns::default() } else { columns::of_table(table) };
+        let are_dead_letters = inputs.kind == MergeKind::DeadLetters;
+        let columns = if are_dead_letters { Columns::default() } else { columns::of_table(table) };
         let path = files.first().and_then(|named| store.path_of(&named.file.path)).unwrap_or_default();
         let location = location_of(&path);
 
-        let partition = files.first().map(|named| named.name.partition);
-        let is_one_partition =
-            files.iter().all(|named| Some(named.name.partition) == partition && !named.name.is_shared());
-        let MergedFile { file: merged, replaced: remove } = if is_one_partition {
+        let MergedFile { file: merged, replaced: remove } = if inputs.kind == MergeKind::Shared {
+            shared::merge(store, topic, location, files, &columns, random, attempts, stop).await?
+        } else {
             let data_dir = broker.config.data_dir.as_path();
             let spill =
                 Some(data_dir).filter(|folder| !store.is_folder() && space::has_room(folder, SPILL_BYTES));
             let merged =
                 merge(store, topic, location, files, &columns, random, spill, attempts, stop).await?;
             MergedFile { file: merged, replaced: files.iter().map(|named| named.file.path.clone()).collect() }
-        } else {
-            shared::merge(store, topic, location, files, &columns, random, attempts, stop).await?
         };
 
         let add = vec![merged];
-        if inputs.are_dead_letters {
+        if are_dead_letters {
             Ok(FileReplacement { dead_add: add, dead_remove: remove, ..FileReplacement::default() })
         } else {
             Ok(FileReplacement { add, remove, ..FileReplacement::default() })

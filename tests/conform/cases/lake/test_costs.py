@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import random
 from collections import Counter
 from collections.abc import Iterator
 
@@ -84,6 +85,47 @@ def test_small_commit(context: Context, store: CountingProxy, count: int) -> Non
 def test_replay(context: Context, store: CountingProxy) -> None:
     found = replay_of_shared_files(context.binary, context.work / "broker", store, partitions=16, commits=4)
     assert found.fetched_bytes <= 1.5 * found.table_bytes, found
+
+
+def expect_all_records(broker: Broker, feed: PartitionFeed) -> None:
+    assert broker.lake_command("verify", "t")["ok"] and not broker.complaints()
+    numbers = [json.loads(record.value)["n"] for record in confluent.consume(broker.bootstrap, "t", feed.partitions)]
+    assert sorted(numbers) == list(range(feed.rows))
+
+
+@pytest.mark.case("lake costs: a partition's own files between shared ones are merged, and consumers get all records")
+def test_own_files_between_shared_ones(context: Context) -> None:
+    with Broker(context.binary, context.work / "broker", [*QUICK, NO_UPKEEP]) as broker:
+        create(broker.bootstrap, "t", 16, **COLD)
+        feed = PartitionFeed(broker, "t", 16)
+        # The shared files are of a larger size class, so that the small files of partition 0 are merged without them.
+        for _ in range(10):
+            feed.commit(1, 25_000)
+            feed.commit(only=[0])
+        wait_released(broker, "t", feed.rows)
+        files = status(broker, "t")["files"]
+
+        assert broker.stop() == 0
+        broker.settings.remove(NO_UPKEEP)
+        broker.start()
+        wait_for("the merges", lambda: status(broker, "t")["files"] <= files - 14 or broker.complaints())
+        expect_all_records(broker, feed)
+
+
+@pytest.mark.case("lake random: partitions are quiet, busy and idle beside merges")
+@pytest.mark.full
+@pytest.mark.limit(600)
+def test_random_activity(context: Context) -> None:
+    chance = random.Random(context.seed(3))
+    with Broker(context.binary, context.work / "broker", QUICK) as broker:
+        create(broker.bootstrap, "t", 12, **COLD)
+        feed = PartitionFeed(broker, "t", 12)
+        for _ in range(300):
+            active = chance.choice([[0], [0], [1], range(12), range(12), chance.sample(range(12), chance.randint(2, 10))])
+            feed.commit(chance.randint(1, 2), chance.choice([0, 0, 20_000, 20_000, 150_000]), active)
+
+        wait_released(broker, "t", feed.rows)
+        expect_all_records(broker, feed)
 
 
 @pytest.mark.case("lake costs: a search by time opens few of the shared files")

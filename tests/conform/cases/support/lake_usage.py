@@ -117,16 +117,18 @@ class PartitionFeed:
         self.partitions = partitions
         self.rows = 0
 
-    def send(self, each: int = 1, padding: int = 0) -> None:
+    def send(self, each: int = 1, padding: int = 0, only: Sequence[int] = ()) -> None:
+        """`only` names the partitions that get records, if not all do."""
         producer = Producer({"bootstrap.servers": self.broker.bootstrap, "enable.idempotence": False})
-        for n in range(self.rows, self.rows + each * self.partitions):
+        partitions = list(only or range(self.partitions)) * each
+        for n, partition in enumerate(partitions, self.rows):
             value = json.dumps({"n": n, "padding": os.urandom(padding // 2).hex()})
-            producer.produce(self.topic, value.encode(), partition=n % self.partitions)
+            producer.produce(self.topic, value.encode(), partition=partition)
         assert producer.flush(60) == 0
-        self.rows += each * self.partitions
+        self.rows += len(partitions)
 
-    def commit(self, each: int = 1, padding: int = 0) -> None:
-        self.send(each, padding)
+    def commit(self, each: int = 1, padding: int = 0, only: Sequence[int] = ()) -> None:
+        self.send(each, padding, only)
         wait_for("the commit", lambda: status(self.broker, self.topic)["rows"] == self.rows)
 
 
