@@ -11,6 +11,7 @@ use tiering::LakeError::{self, Damaged, Stopped};
 use tiering::cold::{self, FilePiece};
 use tiering::pool::StopFlag;
 use tiering::verify::VerifyReport;
+use tiering::write::shared::PartitionSpan;
 
 const EXAMPLES_MAX: u64 = 10;
 
@@ -39,6 +40,13 @@ pub(crate) async fn add_proven(
     // Files must cover all from here on. Lower offsets were never checked against the log, have no rows, or have expired.
     let mut offset = partition.proven_from.max(partition.blank_to).max(partition.expired_to);
     let mut unproven = 0;
+
+    // Consumers read an offset from one file, so they would miss the rows that the other has.
+    if let Some(twice) = first_overlap(pieces.iter().map(|piece| piece.span), offset) {
+        return Err(Damaged(
+            format!("two files cover offset {twice} of partition {}", id.partition.0).into(),
+        ));
+    }
 
     for FilePiece { entry, span } in pieces {
         if span.end <= offset {
@@ -82,4 +90,26 @@ pub(crate) async fn add_proven(
     report.proven = report.before_log.saturating_sub(unproven);
     report.before_log -= report.proven;
     Ok(report)
+}
+
+/// The first offset that two spans cover, of those that end after `from`. They are in the order of their offsets.
+fn first_overlap(spans: impl Iterator<Item = PartitionSpan>, from: i64) -> Option<i64> {
+    let mut end = i64::MIN;
+    let mut later = spans.filter(|span| span.end > from);
+    later.find(|span| span.base < std::mem::replace(&mut end, span.end)).map(|span| span.base)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_within_the_offsets_of_another_is_found() {
+        let spans = |offsets: [[i64; 2]; 3]| {
+            offsets.into_iter().map(|[base, end]| PartitionSpan { partition: 0, base, end, rows: 1 })
+        };
+        assert_eq!(first_overlap(spans([[0, 5], [5, 180], [180, 200]]), 0), None);
+        assert_eq!(first_overlap(spans([[0, 5], [5, 180], [20, 24]]), 0), Some(20));
+        assert_eq!(first_overlap(spans([[0, 5], [5, 180], [20, 24]]), 24), None);
+    }
 }
