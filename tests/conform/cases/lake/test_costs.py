@@ -120,9 +120,15 @@ def test_random_activity(context: Context) -> None:
     with Broker(context.binary, context.work / "broker", QUICK) as broker:
         create(broker.bootstrap, "t", 12, **COLD)
         feed = PartitionFeed(broker, "t", 12)
-        for _ in range(300):
-            active = chance.choice([[0], [0], [1], range(12), range(12), chance.sample(range(12), chance.randint(2, 10))])
-            feed.commit(chance.randint(1, 2), chance.choice([0, 0, 20_000, 20_000, 150_000]), active)
+        # Each pattern lasts until its files are merged.
+        for _ in range(10):
+            lone = [chance.randrange(12)]
+            several = chance.sample(range(12), chance.choice([2, 8, 12]))
+            lone_padding = chance.choice([0, 0, 20_000, 300_000])
+            padding = chance.choice([0, 40_000, 150_000])
+            for _ in range(15):
+                feed.commit(chance.randint(1, 2), padding, several)
+                feed.commit(chance.randint(1, 2), lone_padding, lone)
 
         wait_released(broker, "t", feed.rows)
         expect_all_records(broker, feed)
