@@ -123,6 +123,8 @@ pub struct ConversionOrder {
     pub append_floor_ms: Option<i64>,
     /// The table's location.
     pub location: String,
+    /// Only its first piece is converted, so that the rest can be shared by several threads.
+    pub ends_early: bool,
 }
 
 impl ConversionOrder {
@@ -212,17 +214,21 @@ impl ConversionJob {
 
     /// Takes as many spare slots as a single large range can keep busy.
     pub fn take_spare_slots(&mut self, pool: &JobPool, image: &Image) {
-        // A table's first rows choose its columns, which must not depend on a race between pieces.
-        let has_rows = |topic| image.lake.get(topic).is_some_and(|table| !table.offsets.is_empty());
-        let [order] = self.orders.as_slice() else { return };
-        if order.bytes < ConversionOrder::COUNTED_BYTES || !has_rows(&order.id.topic) {
+        let [order] = self.orders.as_mut_slice() else { return };
+        if order.bytes < ConversionOrder::COUNTED_BYTES {
             return;
         }
-
         let has_bytes_for = |pieces: usize| {
             let bytes = pieces as u64 * PIECE_BYTES_MIN;
             order.source.bytes(order.start, order.to, bytes) >= bytes
         };
+
+        // A table's first rows choose its columns, which must not depend on a race between pieces.
+        if image.lake.get(&order.id.topic).is_none_or(|table| table.offsets.is_empty()) {
+            order.ends_early = has_bytes_for(3);
+            return;
+        }
+
         while has_bytes_for(self.spare_slots.len() + 2)
             && let Some(slot) = pool.spare_slot()
         {

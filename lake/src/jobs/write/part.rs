@@ -170,7 +170,18 @@ impl PartitionUpload {
         let needs_proof = image.cold.contains_key(&id.topic);
         let source = self.source.clone();
         let bytes = source.bytes(start, to, ConversionOrder::COUNTED_BYTES);
-        ConversionOrder { id, source, base, start, to, bytes, needs_proof, append_floor_ms, location }
+        ConversionOrder {
+            id,
+            source,
+            base,
+            start,
+            to,
+            bytes,
+            needs_proof,
+            append_floor_ms,
+            location,
+            ends_early: false,
+        }
     }
 
     /// Moves the files and the proof out of the result of a conversion, and keeps them for the commit. A proof is

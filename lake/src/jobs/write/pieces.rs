@@ -156,8 +156,13 @@ pub(super) async fn convert_in_pieces(
     spare_slots: Vec<JobSlot>,
     stop: &StopFlag,
 ) -> Result<ConvertedRange, LakeError> {
-    let ConversionOrder { source, .. } = &work.order;
-    let whole = work.order.range(&work.broker);
+    let ConversionOrder { source, ends_early, .. } = &work.order;
+    let mut whole = work.order.range(&work.broker);
+    if let Some(replica) = source.replica().filter(|_| *ends_early) {
+        let start = PieceStart { offset: whole.start, append_floor_ms: whole.append_floor_ms };
+        whole.to = start_after(replica, &whole, start, PIECE_BYTES_MIN).map_or(whole.to, |next| next.offset);
+    }
+
     let replica = source.replica().filter(|_| !spare_slots.is_empty());
     let mut pieces =
         replica.map(|replica| split(replica, &whole, 1 + spare_slots.len())).unwrap_or_default().into_iter();

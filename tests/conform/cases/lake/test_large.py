@@ -45,6 +45,21 @@ def test_pieces(context: Context) -> None:
         context.note(f"{status(broker, 't')['files']} files")
 
 
+@pytest.mark.case("lake: a new table's backlog begins with one piece, so that threads can share the rest")
+def test_first_piece(context: Context) -> None:
+    with own_broker(context, "lake.convert.threads=3", "lake.upkeep.interval.ms=3600000") as broker:
+        create(broker.bootstrap, "t", lake_mode="off")
+        send(broker.bootstrap, "t", changing_records(), **BATCHES)
+        alter(broker.bootstrap, "t", lake_mode="copy")
+        settled(broker, "t")
+
+        snapshots = engines.catalog(broker.http).load_table("lipno.t").snapshots()
+        first_rows = next(rows for snapshot in snapshots if (rows := int(snapshot.summary["added-records"] or 0)))
+        assert first_rows < RECORDS / 2
+        assert select(broker, "t", "count(*), count(late), max(price)") == [(RECORDS - 1, RECORDS - 70_000, RECORDS - 1)]
+        assert broker.lake_command("verify", "t")["ok"]
+
+
 @pytest.mark.case("lake: readers of changes and consumers get all rows of a table with large manifests")
 def test_large_manifests(context: Context) -> None:
     with Broker(context.binary, context.work / "broker", [*QUICK, "lake.upkeep.interval.ms=3600000"]) as broker:
