@@ -169,7 +169,8 @@ fn a_full_disk_makes_retention_go_on_without_the_lake(writer: SoleWriter) {
     std::fs::create_dir_all(writer.lake()).unwrap();
     std::fs::write(writer.lake().join("lipno"), b"in the way").unwrap();
     let small = [("log.segment.bytes", "1048576"), ("log.retention.bytes", "1048576")];
-    let retention = [("log.retention.check.interval.ms", "100")];
+    // The records are of 1970, so retention by time would leave none for the table.
+    let retention = [("log.retention.check.interval.ms", "100"), ("log.retention.ms", "-1")];
     let waits: Vec<_> = small.into_iter().chain(retention).collect();
     let broker = writer.start(&waits);
     let mut c = Client::connect(broker.addresses[0]);
@@ -185,8 +186,8 @@ fn a_full_disk_makes_retention_go_on_without_the_lake(writer: SoleWriter) {
     writer.stop(broker);
     // Every disk has less than 101 % free.
     let broker = writer.start(&[&waits[..], &[("lake.retention.hold.free.percent", "101")]].concat());
-    until("retention goes on", || log_start(&broker) > 0);
-    let start = log_start(&broker);
+    // A segment has two records, and it takes two segments to reach `log.retention.bytes`.
+    until("retention goes on", || log_start(&broker) >= 4);
     writer.stop(broker);
     std::fs::remove_file(writer.lake().join("lipno")).unwrap();
     let broker = writer.start(&waits);
@@ -194,8 +195,7 @@ fn a_full_disk_makes_retention_go_on_without_the_lake(writer: SoleWriter) {
     let folder = writer.lake().join(location(&broker, "t"));
     // The copy comes after the commit.
     until("the newest version is copied", || !live_rows(&folder).is_empty());
-    let first = live_rows(&folder)[0].1;
-    assert!(first >= start && first < 8);
+    assert_eq!(live_rows(&folder)[0].1, 4);
     writer.stop(broker);
 }
 
