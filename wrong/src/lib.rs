@@ -262,6 +262,10 @@ pub enum Rule {
     PartitionColumnWidens,
     /// A rest file has the user's partition spec.
     RestFileHasSpec,
+    /// A partition's files are merged as neighbours, although shared files have offsets between them.
+    MergeAcrossSharedFiles,
+    /// A cold table also takes the file of such a merge.
+    WiderFileCommitted,
 }
 
 impl Rule {

@@ -111,7 +111,10 @@ impl TableJob<'_> {
         if change.starts.is_empty() && !change.remove.is_empty() {
             let coverage =
                 checks::replacement(&self.store, table, &change.remove, &change.add, self.stop).await?;
-            if coverage == Coverage::Wider && !change.closes_holes {
+            if coverage == Coverage::Wider
+                && !change.closes_holes
+                && !wrong::is(wrong::Rule::WiderFileCommitted)
+            {
                 return Err(LakeError::Damaged(
                     "the new files cover offsets that the replaced ones did not".into(),
                 ));

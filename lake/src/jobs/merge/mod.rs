@@ -100,6 +100,15 @@ struct MergeInputs {
     kind: MergeKind,
 }
 
+impl MergeInputs {
+    fn is_shared(&self) -> bool {
+        let is_planted =
+            wrong::is(wrong::Rule::MergeAcrossSharedFiles) || wrong::is(wrong::Rule::WiderFileCommitted);
+        self.kind == MergeKind::Shared
+            && !(is_planted && self.files.iter().all(|named| !named.name.is_shared()))
+    }
+}
+
 /// Only the plan knows this: files of one partition may have other files' offsets between them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MergeKind {
@@ -401,7 +410,7 @@ impl Merger<'_> {
         let path = files.first().and_then(|named| store.path_of(&named.file.path)).unwrap_or_default();
         let location = location_of(&path);
 
-        let MergedFile { file: merged, replaced: remove } = if inputs.kind == MergeKind::Shared {
+        let MergedFile { file: merged, replaced: remove } = if inputs.is_shared() {
             shared::merge(store, topic, location, files, &columns, random, attempts, stop).await?
         } else {
             let data_dir = broker.config.data_dir.as_path();

@@ -88,28 +88,56 @@ def test_replay(context: Context, store: CountingProxy) -> None:
 
 
 def expect_all_records(broker: Broker, feed: PartitionFeed) -> None:
-    assert broker.lake_command("verify", "t")["ok"] and not broker.complaints()
+    assert broker.lake_command("verify", "t")["ok"]
     numbers = [json.loads(record.value)["n"] for record in confluent.consume(broker.bootstrap, "t", feed.partitions)]
     assert sorted(numbers) == list(range(feed.rows))
+
+
+def begin_merging_own_files(broker: Broker, planted: str = "") -> PartitionFeed:
+    """Makes a cold table of 20 files, in which a partition's own alternate with shared ones. Then merges begin."""
+    create(broker.bootstrap, "t", 16, **COLD)
+    feed = PartitionFeed(broker, "t", 16)
+    # The shared files are of a larger size class, so that the small files of partition 0 are merged without them.
+    for _ in range(10):
+        feed.commit(1, 25_000)
+        feed.commit(only=[0])
+    wait_released(broker, "t", feed.rows)
+    assert status(broker, "t")["files"] == 20
+
+    assert broker.stop() == 0
+    broker.settings.remove(NO_UPKEEP)
+    broker.env = {"CRASH_TEST_WRONG": planted}
+    broker.start()
+    return feed
+
+
+def wait_merged(broker: Broker) -> None:
+    wait_for("the merges", lambda: status(broker, "t")["files"] <= 6 or broker.complaints())
 
 
 @pytest.mark.case("lake costs: a partition's own files between shared ones are merged, and consumers get all records")
 def test_own_files_between_shared_ones(context: Context) -> None:
     with Broker(context.binary, context.work / "broker", [*QUICK, NO_UPKEEP]) as broker:
-        create(broker.bootstrap, "t", 16, **COLD)
-        feed = PartitionFeed(broker, "t", 16)
-        # The shared files are of a larger size class, so that the small files of partition 0 are merged without them.
-        for _ in range(10):
-            feed.commit(1, 25_000)
-            feed.commit(only=[0])
-        wait_released(broker, "t", feed.rows)
-        files = status(broker, "t")["files"]
-
-        assert broker.stop() == 0
-        broker.settings.remove(NO_UPKEEP)
-        broker.start()
-        wait_for("the merges", lambda: status(broker, "t")["files"] <= files - 14 or broker.complaints())
+        feed = begin_merging_own_files(broker)
+        wait_merged(broker)
+        assert not broker.complaints()
         expect_all_records(broker, feed)
+
+
+@pytest.mark.case("lake costs: a cold table refuses a merged file that claims the offsets of others")
+def test_wider_file_is_refused(context: Context) -> None:
+    with Broker(context.binary, context.work / "broker", [*QUICK, NO_UPKEEP]) as broker:
+        feed = begin_merging_own_files(broker, "MergeAcrossSharedFiles")
+        wait_for("the refusal", lambda: "cover offsets that the replaced ones did not" in broker.log_text())
+        expect_all_records(broker, feed)
+
+
+@pytest.mark.case("lake costs: verify finds a merged file that claims the offsets of others")
+def test_wider_file_is_found(context: Context) -> None:
+    with Broker(context.binary, context.work / "broker", [*QUICK, NO_UPKEEP]) as broker:
+        begin_merging_own_files(broker, "WiderFileCommitted")
+        wait_merged(broker)
+        assert "two files cover offset" in json.dumps(broker.lake_command("verify", "t", code=1))
 
 
 @pytest.mark.case("lake random: partitions are quiet, busy and idle beside merges")
@@ -131,6 +159,7 @@ def test_random_activity(context: Context) -> None:
                 feed.commit(chance.randint(1, 2), lone_padding, lone)
 
         wait_released(broker, "t", feed.rows)
+        assert not broker.complaints()
         expect_all_records(broker, feed)
 
 
