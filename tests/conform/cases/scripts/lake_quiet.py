@@ -122,7 +122,9 @@ def thousand(options: argparse.Namespace, folder: Path) -> None:
         metrics = [("CPU", used.cpu_seconds, "s"), ("peak memory", max(used.memory_mib), "MiB")]
         metrics += [("files", len(files), "files"), ("lake", sum(files) / 1e6, "MB")]
         figures.write(options.out, "Lipno", f"1,000 topics with 3 partitions and a record a second, lake.mode={mode}", metrics)
-    print(f"CPU with tables over that without: {cpu_seconds['copy'] / cpu_seconds['off']:.2f}")
+
+    ratio = cpu_seconds["copy"] / cpu_seconds["off"]
+    figures.write(options.out, "Lipno", "those topics with tables, over without", [("CPU", ratio, "x")])
 
 
 def creation(options: argparse.Namespace, folder: Path) -> None:
@@ -134,8 +136,8 @@ def creation(options: argparse.Namespace, folder: Path) -> None:
             seconds[group.prefix] = time.monotonic() - began
 
     metrics = [("the first 1,000", seconds["first"], "s"), ("4,000 more", seconds["more"], "s")]
+    metrics += [("those over the first", seconds["more"] / seconds["first"], "x")]
     figures.write(options.out, "Lipno", "creating topics with 3 partitions and a table", metrics)
-    print(f"4,000 more over the first 1,000: {seconds['more'] / seconds['first']:.1f}")
 
 
 ROWS: dict[str, Callable[[argparse.Namespace, Path], None]] = {
