@@ -32,7 +32,6 @@ async fn run(broker: Arc<Broker>) {
     let mut flush = tokio::time::interval(FLUSH_CHECK);
     let mut disks = Watched::all(&broker);
     let mut segment_ages = crate::segment_ages::SegmentAges::default();
-    let mut freed = crate::freed::Watch::default();
     let mut producers = crate::producers::Watch::new(&broker);
     loop {
         tokio::select! {
@@ -44,7 +43,6 @@ async fn run(broker: Arc<Broker>) {
                 producers.look(&broker);
                 segment_ages.look(&broker);
                 broker.cold.tick(&broker);
-                freed.look(broker.clock.mono_ms());
                 let sync_ms = disks.iter().filter_map(|disk| disk.sync_ms(broker.clock)).max();
                 let is_too_slow = crate::slowness::look(&broker, sync_ms);
                 disks.iter_mut().for_each(|disk| disk.look(broker.clock, is_too_slow));

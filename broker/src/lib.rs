@@ -20,7 +20,6 @@ pub mod dispatch;
 pub mod error_of;
 pub mod fetch;
 pub mod flow;
-pub mod freed;
 pub mod groups;
 pub mod handler;
 pub mod housekeeping;

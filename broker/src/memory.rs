@@ -6,10 +6,6 @@
 use rustix::process::{Resource, getrlimit};
 use std::path::Path;
 
-/// The address space that glibc reserves for each arena, and the share of an address space limit that all arenas may reserve.
-const ARENA_BYTES: usize = 64 << 20;
-const ARENAS_SHARE: usize = 8;
-
 /// Assumed if the machine's memory size cannot be read.
 const UNKNOWN: usize = 1 << 30;
 
@@ -29,13 +25,6 @@ pub fn has_cpu_quota(cores: usize) -> bool {
 
 fn address_space() -> Option<usize> {
     getrlimit(Resource::As).current.and_then(|bytes| usize::try_from(bytes).ok())
-}
-
-/// Under an address space limit, keeps the allocator from reserving all of it. Call it before threads start.
-pub fn fit_allocator() {
-    if let Some(Ok(arenas)) = address_space().map(|bytes| u8::try_from(bytes / ARENAS_SHARE / ARENA_BYTES)) {
-        storage::allocator::limit_arenas(arenas.max(1));
-    }
 }
 
 /// `read` gives a file's text, empty if there is none.

@@ -89,6 +89,14 @@ impl<T: Message + 'static> Items<T> {
     }
 
     fn encode(&mut self, item: &T, bytes_max: usize) {
+        // A buffer that grows is copied, and is twice in memory meanwhile. Pages that are only reserved take none.
+        if self.bytes.len() > ORDINARY_BYTES_MAX / 2
+            && self.room > ORDINARY_BYTES_MAX
+            && self.bytes.capacity() < self.room
+        {
+            self.bytes.reserve(self.room + ORDINARY_BYTES_MAX - self.bytes.len());
+        }
+
         let how = Answering { long_names: self.long_names.as_deref(), bytes_max, encoded: None };
         item.encode(&mut Writer::answering(&mut self.bytes, &mut Vec::new(), how), self.version);
     }

@@ -22,7 +22,6 @@ fn start(name: &str) -> io::Result<Worker> {
         match Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => {
                 drop(tell.send(Ok(runtime.handle().clone())));
-                runtime.spawn(crate::freed::keep_arena_short());
                 let _ = runtime.block_on(stopped);
                 runtime.shutdown_background();
             }
@@ -50,10 +49,6 @@ impl Workers {
             _ => (&self.huge, "requests-huge"),
         };
         let failed = |e: &io::Error| tracing::warn!("no thread {name}, so network threads do its work: {e}");
-        let work = async move {
-            let _after = crate::freed::GiveBack;
-            work.await
-        };
         Task(match worker.get_or_init(|| start(name).inspect_err(failed).ok()) {
             Some(worker) => worker.runtime.spawn(work),
             None => tokio::spawn(work),

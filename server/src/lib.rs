@@ -3,6 +3,7 @@
 //! The binary runs `program`; tests use this library.
 
 pub mod admin;
+pub mod allocator;
 pub mod cli;
 pub mod cluster;
 mod heal;

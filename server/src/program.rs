@@ -1,5 +1,6 @@
 //! The program's `main`: parses the arguments, then runs a subcommand, or the broker until SIGTERM or SIGINT.
 
+use crate::allocator;
 use crate::cli::{Args, Command};
 use crate::log_filter::{QUIET, log_filter};
 use crate::signals::Signals;
@@ -14,6 +15,12 @@ use tracing_subscriber::EnvFilter;
 /// Does what the command line says, and gives the exit code.
 pub fn main() -> ExitCode {
     let mut args = Args::parse();
+    let options =
+        if args.command.is_some() { allocator::FOR_LIMITED_COMMAND } else { allocator::FOR_LIMITED_BROKER };
+    if let Err(error) = allocator::fit_limits(options) {
+        eprintln!("warning: the allocator may need more memory than `ulimit` allows: {error}");
+    }
+
     match args.command.take() {
         Some(Command::Sql(sql)) => return ask(async { show(sql.run(args).await) }),
         Some(Command::Lake(lake)) => return ask(lake.run(args)),
@@ -102,7 +109,6 @@ fn serve(args: &Args) -> Result<(), String> {
     }
     // Before the config is read, because its connection limits are derived from this.
     open_files::raise_files_max();
-    lipno_broker::memory::fit_allocator();
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|e| e.to_string())?;

@@ -7,7 +7,6 @@
 //!
 //! docs/internals/formats.md draws the formats.
 
-pub mod allocator;
 pub mod checkpoint;
 pub mod clean;
 pub mod cuts;

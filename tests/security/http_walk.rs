@@ -270,7 +270,7 @@ fn walk(s: &Secured, watch: &Watch, logins: &[(&str, String)]) -> (Figures, BTre
 fn no_request_to_any_route_takes_the_broker_down() {
     let sets = ["http.login.required=true", "queued.max.request.bytes=268435456", "num.network.threads=2"];
     let mut s = Secured::planned(&[&sets[..], &WITH_LAKE].concat());
-    s.spec = s.spec.clone().env("MALLOC_ARENA_MAX", "2");
+    s.spec = s.spec.clone().env(lipno::allocator::OPTIONS_VARIABLE, lipno::allocator::FOR_LIMITED_BROKER);
     s.run().unwrap();
     let (watch, gib) = (Watch(s.process().pid()), Some(1 << 30));
     rustix::process::prlimit(Some(watch.0), Resource::As, Rlimit { current: gib, maximum: gib }).unwrap();

@@ -134,7 +134,6 @@ pub fn network_thread(broker: Arc<Broker>, index: usize) -> io::Result<NetworkTh
     let thread = NetworkThread { clients: tx, runtime: runtime.handle().clone() };
     std::thread::Builder::new().name(format!("network-{index}")).spawn(move || {
         runtime.block_on(async move {
-            tokio::spawn(crate::freed::keep_arena_short());
             tokio::spawn(crate::slowness::time_turns(broker.clone()));
             let mut trim = tokio::time::interval(TRIM_EVERY);
             loop {

@@ -11,7 +11,7 @@ use crate::limits;
 use crate::metrics::table;
 use parking_lot::Mutex;
 use replica::partition::wake::Mailbox;
-use rules::request_memory::{Id, Ledger, ORDINARY_BYTES_MAX};
+use rules::request_memory::{Id, Ledger};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -36,8 +36,6 @@ pub struct Claim {
     account: Arc<Account>,
     id: Id,
     bytes: AtomicUsize,
-    /// The claim is not that of an ordinary produce or fetch request, so the next request is unlikely to reuse its memory.
-    is_unusual: bool,
 }
 
 impl RequestMemory {
@@ -88,23 +86,13 @@ impl Account {
             mailbox.clone()
         };
         let id = self.memory.ledger.lock().ask(&self.owner, bytes, waits);
-        Claim {
-            account: self.clone(),
-            id,
-            bytes: AtomicUsize::new(bytes),
-            is_unusual: bytes > ORDINARY_BYTES_MAX,
-        }
+        Claim { account: self.clone(), id, bytes: AtomicUsize::new(bytes) }
     }
 
     /// Counts a large amount that is in use already.
     pub fn keep(self: &Arc<Self>, bytes: usize) -> Claim {
         let id = self.memory.ledger.lock().keep(&self.owner, bytes);
-        Claim {
-            account: self.clone(),
-            id,
-            bytes: AtomicUsize::new(bytes),
-            is_unusual: bytes > ORDINARY_BYTES_MAX / 4,
-        }
+        Claim { account: self.clone(), id, bytes: AtomicUsize::new(bytes) }
     }
 
     /// Whether holding this large amount without a claim would exceed the limits.
@@ -197,9 +185,6 @@ impl Drop for Escort {
 impl Drop for Claim {
     fn drop(&mut self) {
         self.account.memory.change(|ledger, woken| ledger.release(self.id, woken));
-        if self.is_unusual {
-            crate::freed::much();
-        }
     }
 }
 

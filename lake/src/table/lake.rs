@@ -288,7 +288,5 @@ pub(crate) async fn on_the_pool<T: Send + 'static>(
     job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
 ) -> Result<T, LakeError> {
     let slot = lake.pool.maintenance_slot().await.ok_or(Stopped)?;
-    let main_runtime = lake.runtime.clone();
-    // `freed::after` gives the memory that the job has freed back to the system.
-    lake.pool.result_of(slot, async move || lipno_broker::freed::after(job(), &main_runtime).await).await
+    lake.pool.result_of(slot, job).await
 }

@@ -6,6 +6,7 @@
 //!
 //! Invariant: the process ends when its `FileReader` is dropped, or the broker ends.
 
+use crate::allocator;
 use bytes::{Buf, Bytes, BytesMut};
 use files::{FileError, Input, ReadOptions, Survey};
 use rustix::net::{
@@ -159,7 +160,11 @@ impl Process {
 
         // This path also leads to the running program after an upgrade has replaced its file.
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("lipno").arg(SUBCOMMAND).env_clear();
+        command
+            .arg0("lipno")
+            .arg(SUBCOMMAND)
+            .env_clear()
+            .env(allocator::OPTIONS_VARIABLE, allocator::FOR_LIMITED_COMMAND);
         let child =
             command.stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         Ok(Process {

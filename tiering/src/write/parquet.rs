@@ -126,8 +126,8 @@ fn properties() -> WriterProperties {
     builder.build()
 }
 
-/// Size of the pieces in which a file is held, and so of the writes to a local lake. The allocator would keep larger ones for
-/// ever once freed, and a non-preemptive kernel stays in a 1 MB write for milliseconds while a client's thread waits for the CPU.
+/// Size of the pieces in which a file is held, and so of the writes to a local lake. A non-preemptive kernel stays in a
+/// 1 MB write for milliseconds while a client's thread waits for the CPU.
 const PIECE_BYTES: usize = 64 << 10;
 
 /// How many rows of a file to read at once: at most `rows_max`, and fewer if rows are large, so that a batch stays in the

@@ -315,12 +315,7 @@ impl StateTask {
 async fn on_pool(job: StateRun) -> Result<Option<RunReport>, LakeError> {
     let keeper = job.keeper.clone();
     let slot = keeper.pool.next_slot().await.ok_or(Stopped)?;
-    let main_runtime = keeper.lake.runtime.clone();
-    // Each run has a new thread, so what it has freed would stay in one arena after the other.
-    keeper
-        .pool
-        .result_of(slot, async move || lipno_broker::freed::after(job.run(), &main_runtime).await)
-        .await
+    keeper.pool.result_of(slot, async move || job.run().await).await
 }
 
 /// Takes a state table's files out of the index.
