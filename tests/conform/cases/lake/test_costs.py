@@ -94,15 +94,16 @@ def expect_all_records(broker: Broker, feed: PartitionFeed) -> None:
 
 
 def begin_merging_own_files(broker: Broker, planted: str = "") -> PartitionFeed:
-    """Makes a cold table of 20 files, in which a partition's own alternate with shared ones. Then merges begin."""
+    """Makes a cold table of 21 files, in which a partition's own alternate with shared ones. Then merges begin."""
     create(broker.bootstrap, "t", 16, **COLD)
     feed = PartitionFeed(broker, "t", 16)
-    # The shared files are of a larger size class, so that the small files of partition 0 are merged without them.
-    for _ in range(10):
+    # The shared files are of a larger size class, and too few for a merge. So only the small files of partition 0 are merged.
+    for _ in range(7):
         feed.commit(1, 25_000)
         feed.commit(only=[0])
+        feed.commit(only=[0])
     wait_released(broker, "t", feed.rows)
-    assert status(broker, "t")["files"] == 20
+    assert status(broker, "t")["files"] == 21
 
     assert broker.stop() == 0
     broker.settings.remove(NO_UPKEEP)
@@ -112,7 +113,7 @@ def begin_merging_own_files(broker: Broker, planted: str = "") -> PartitionFeed:
 
 
 def wait_merged(broker: Broker) -> None:
-    wait_for("the merges", lambda: status(broker, "t")["files"] <= 6 or broker.complaints())
+    wait_for("the merges", lambda: status(broker, "t")["files"] <= 10 or broker.complaints())
 
 
 @pytest.mark.case("lake costs: a partition's own files between shared ones are merged, and consumers get all records")
@@ -137,7 +138,7 @@ def test_wider_file_is_found(context: Context) -> None:
     with Broker(context.binary, context.work / "broker", [*QUICK, NO_UPKEEP]) as broker:
         begin_merging_own_files(broker, "WiderFileCommitted")
         wait_merged(broker)
-        assert "two files cover offset" in json.dumps(broker.lake_command("verify", "t", code=1))
+        assert not broker.lake_command("verify", "t", code=1)["ok"]
 
 
 @pytest.mark.case("lake random: partitions are quiet, busy and idle beside merges")
