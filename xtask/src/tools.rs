@@ -17,6 +17,7 @@ const fn tool(programs: &'static [&'static str], source: &'static str, purpose: 
 const TOOLS: &[SystemTool] = &[
     tool(&["rustfmt", "cargo-clippy"], "rustup component add rustfmt clippy", "format and lints"),
     tool(&["cc"], "apt install gcc", "the build, and injected faults"),
+    tool(&["make"], "apt install make", "the build"),
     tool(&["git"], "apt install git", "lints"),
     tool(&["python3"], "apt install python3-venv, 3.11 or newer", "real clients and lints"),
     tool(&["python3.11"], "Python 3.11", "librdkafka 2.0.2, Superset and dbt"),
