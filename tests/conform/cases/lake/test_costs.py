@@ -28,7 +28,7 @@ from cases.support.lake_usage import (
 )
 from cases.support.published import metric
 from cases.support.schemas import status
-from cases.support.topics import create, wait_for_lake
+from cases.support.topics import alter, create, wait_for_lake
 from cases.support.trickle import TopicGroup, brokers_of, create_group
 
 NO_UPKEEP = "lake.upkeep.interval.ms=3600000"
@@ -99,7 +99,11 @@ def begin_merging_own_files(broker: Broker, planted: str = "") -> PartitionFeed:
     feed = PartitionFeed(broker, "t", 16)
     # The shared files are of a larger size class, and too few for a merge. So only the small files of partition 0 are merged.
     for _ in range(7):
-        feed.commit(1, 25_000)
+        # No commit begins until all partitions have their record, so that these make one file.
+        alter(broker.bootstrap, "t", lake_commit_interval_ms="3600000")
+        feed.send(1, 25_000)
+        alter(broker.bootstrap, "t", lake_commit_interval_ms="100")
+        wait_for("the commit", lambda: status(broker, "t")["rows"] == feed.rows)
         feed.commit(only=[0])
         feed.commit(only=[0])
     wait_released(broker, "t", feed.rows)
