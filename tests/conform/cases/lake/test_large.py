@@ -56,7 +56,9 @@ def test_first_piece(context: Context) -> None:
         snapshots = engines.catalog(broker.http).load_table("lipno.t").snapshots()
         first_rows = next(rows for snapshot in snapshots if (rows := int(snapshot.summary["added-records"] or 0)))
         assert first_rows < RECORDS / 2
-        assert select(broker, "t", "n") == [(None if n == 60_000 else n,) for n in range(1, RECORDS)]
+
+        wanted = [(None if n == 60_000 else n, n if n >= 70_000 else None) for n in range(1, RECORDS)]
+        assert select(broker, "t", "n, late") == wanted
         assert broker.lake_command("verify", "t")["ok"]
 
 
