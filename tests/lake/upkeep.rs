@@ -176,18 +176,28 @@ fn a_full_disk_makes_retention_go_on_without_the_lake(writer: SoleWriter) {
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
     let value = vec![b'x'; 500_000];
-    for _ in 0..8 {
-        let mut b = BatchBuilder::new(Codec::None);
-        b.push(NewRecord { value: Some(&value), ..NewRecord::default() });
-        c.produce("t", 0, b.finish().unwrap()).unwrap();
-    }
+    let mut produce_four = || {
+        for _ in 0..4 {
+            let mut b = BatchBuilder::new(Codec::None);
+            b.push(NewRecord { value: Some(&value), ..NewRecord::default() });
+            c.produce("t", 0, b.finish().unwrap()).unwrap();
+        }
+    };
+    // A segment grows on while the next file is late. Retention needs a closed one, and `log.retention.bytes` behind it.
+    produce_four();
+    let active_base = || broker.broker.replicas.local("t", 0).unwrap().reader().active_base();
+    until("a segment is closed", || active_base() > Some(0));
+    produce_four();
     let log_start = |broker: &Running| broker.broker.replicas.local("t", 0).unwrap().ends().log_start;
     assert_eq!(log_start(&broker), 0, "nothing goes that the lake does not have");
     writer.stop(broker);
     // Every disk has less than 101 % free.
     let broker = writer.start(&[&waits[..], &[("lake.retention.hold.free.percent", "101")]].concat());
-    // A segment has two records, and it takes two segments to reach `log.retention.bytes`.
-    until("retention goes on", || log_start(&broker) >= 4);
+    until("retention goes on", || log_start(&broker) > 0);
+    writer.stop(broker);
+    // The start depends on where the segments ended. It stands still now, because retention waits for the lake again.
+    let broker = writer.start(&waits);
+    let start = log_start(&broker);
     writer.stop(broker);
     std::fs::remove_file(writer.lake().join("lipno")).unwrap();
     let broker = writer.start(&waits);
@@ -195,7 +205,7 @@ fn a_full_disk_makes_retention_go_on_without_the_lake(writer: SoleWriter) {
     let folder = writer.lake().join(location(&broker, "t"));
     // The copy comes after the commit.
     until("the newest version is copied", || !live_rows(&folder).is_empty());
-    assert_eq!(live_rows(&folder)[0].1, 4);
+    assert_eq!(live_rows(&folder)[0].1, start);
     writer.stop(broker);
 }
 
