@@ -108,7 +108,7 @@ fn begin_ids(rig: &Rig, count: usize, id: impl Fn(usize) -> String) -> usize {
 
 #[test]
 fn long_transactional_ids_end_at_their_owners_share() {
-    let rig = Rig::capped(&[]);
+    let rig = Rig::capped_without_freed_pages();
     let taken = begin_ids(&rig, 200_000, |n| format!("{n:04096}"));
     assert!((50_000..70_000).contains(&taken), "{taken}");
     assert_eq!(rig.connect(Sender::Shop).ask(&init("shop-1".into())).unwrap().error_code, 0, "others go on");

@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use lipno::allocator::{FOR_LIMITED_BROKER, OPTIONS_VARIABLE};
 use lipno_tests::client::{Client, requests};
 use lipno_tests::harness::wait::{now, pause};
 use lipno_tests::secure::{Acl, On, Op, PLAIN, Secured, password_of};
@@ -42,7 +43,18 @@ pub struct Rig {
 impl Rig {
     /// With 1 GiB of address space and segments of 1 MiB. The broker finds its bounds by itself.
     pub fn capped(sets: &[&str]) -> Rig {
-        let mut broker = Secured::planned(sets);
+        Rig::start_capped(Secured::planned(sets))
+    }
+
+    /// The same, for a peak that is to be known exactly. Usually freed pages stay for a second, so a faster run has more of them.
+    pub fn capped_without_freed_pages() -> Rig {
+        let options = format!("{FOR_LIMITED_BROKER},dirty_decay_ms:0");
+        let mut broker = Secured::planned(&[]);
+        broker.spec = broker.spec.clone().env(OPTIONS_VARIABLE, &options);
+        Rig::start_capped(broker)
+    }
+
+    fn start_capped(mut broker: Secured) -> Rig {
         // `LIPNO_BOUNDS_PROGRAM` tries another build.
         let program =
             std::env::var_os("LIPNO_BOUNDS_PROGRAM").map_or(broker.spec.program.clone(), Into::into);
