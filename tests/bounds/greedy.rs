@@ -172,7 +172,7 @@ fn unfinished_requests_stop_nobody() {
         admin.produce("large", 0, batch_of(MIB)).expect("an ordinary request does not wait behind huge ones");
         neighbours.are_served(10);
     });
-    assert!(memory < 320 * MIB, "{memory}");
+    assert!(memory < (2 * 90 + 60) * MIB, "two frames are in memory, and no copies of them: {memory}");
     assert!(rig.metric("lipno_request_memory_waits_total") >= 58);
 }
 

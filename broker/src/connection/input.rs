@@ -1,6 +1,6 @@
 //! How a connection reads: when it may, and into which buffer.
 //!
-//! Invariant: a buffer grows with the bytes that arrived, not with a length that a frame claims. Part of `Connection`.
+//! Invariant: the length that a frame names gets a buffer only after it was granted and a MiB has arrived. Part of `Connection`.
 
 use super::{Closed, Connection, Current};
 use crate::limits;
@@ -44,7 +44,7 @@ impl Connection {
         self.stream.poll_read(cx, &mut self.input)
     }
 
-    /// The buffer grows with what really arrived, not with what a length claims.
+    /// At first the buffer grows with what really arrived, not with what a length claims.
     fn make_room(&mut self) {
         let spare = self.input.capacity() - self.input.len();
         if spare >= self.need.clamp(limits::READ_CHUNK / 4, limits::READ_CHUNK) {
@@ -65,8 +65,10 @@ impl Connection {
             self.is_large_buffer = true;
             return;
         }
-        let more = self.need.max(limits::READ_CHUNK).min(self.input.len().max(limits::READ_CHUNK));
-        self.input.reserve(more);
+        // Each step copies the buffer, so a frame that is well under way gets the rest of its claim at once.
+        let is_under_way = self.peer.claim.is_some() && self.input.len() >= limits::READ_BUFFER_KEPT / 2;
+        let step = if is_under_way { self.need } else { self.need.min(self.input.len()) };
+        self.input.reserve(step.max(limits::READ_CHUNK));
         self.is_large_buffer = self.input.capacity() > 2 * limits::READ_CHUNK;
     }
 
