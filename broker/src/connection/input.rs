@@ -1,6 +1,6 @@
 //! How a connection reads: when it may, and into which buffer.
 //!
-//! Invariant: the length that a frame names gets a buffer only after it was granted and a MiB has arrived. Part of `Connection`.
+//! Invariant: a buffer grows with the bytes that arrived, not with a length that a frame claims. Part of `Connection`.
 
 use super::{Closed, Connection, Current};
 use crate::limits;
@@ -8,6 +8,9 @@ use crate::net::buffers;
 use bytes::BufMut;
 use std::io;
 use std::task::{Context, Poll, ready};
+
+/// A buffer grows by at most so many times the bytes that have arrived.
+const AHEAD_TIMES_MAX: usize = 16;
 
 impl Connection {
     /// Reads if the limits allow it. While a request blocks the connection, one chunk is read ahead to notice a disconnect.
@@ -44,7 +47,7 @@ impl Connection {
         self.stream.poll_read(cx, &mut self.input)
     }
 
-    /// At first the buffer grows with what really arrived, not with what a length claims.
+    /// The buffer grows with what really arrived, not with what a length claims.
     fn make_room(&mut self) {
         let spare = self.input.capacity() - self.input.len();
         if spare >= self.need.clamp(limits::READ_CHUNK / 4, limits::READ_CHUNK) {
@@ -66,7 +69,7 @@ impl Connection {
             return;
         }
         // Each step copies the buffer, so a frame that is well under way gets the rest of its claim at once.
-        let is_under_way = self.peer.claim.is_some() && self.input.len() >= limits::READ_BUFFER_KEPT / 2;
+        let is_under_way = self.peer.claim.is_some() && self.input.len() >= self.need / AHEAD_TIMES_MAX;
         let step = if is_under_way { self.need } else { self.need.min(self.input.len()) };
         self.input.reserve(step.max(limits::READ_CHUNK));
         self.is_large_buffer = self.input.capacity() > 2 * limits::READ_CHUNK;
