@@ -8,9 +8,10 @@ import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
 
-from cases.support import records
+from cases.support import engines, records
 from cases.support.broker import wait_for
 from cases.support.corpora import sent_by, topic, without_time
+from cases.support.topics import command_of, wait_for_lake
 
 
 def files(context, table):
@@ -31,16 +32,19 @@ def wait_for_rows(context, table, count):
 
 @pytest.mark.case("lake: the records of every client are rows, byte for byte")
 def test_corpora(context, corpora):
+    # Through the catalog, because these tables may be old enough for a merge, whose inputs stay in the folder.
     for client in corpora:
         table = topic(client).replace("-", "_")
-        wait_for_rows(context, table, records.COUNT)
+        wait_for_lake(command_of(context), topic(client))
         query = f"""
             SELECT kafka_partition, kafka_offset, epoch_ms(kafka_timestamp), kafka_key, kafka_value,
                    list_transform(kafka_headers, h -> {{'k': h.key, 'v': h.value}}), kafka_error,
                    kafka_headers IS NULL OR kafka_append_time IS NULL
-            FROM read_parquet('{files(context, table)}') ORDER BY kafka_partition, kafka_offset"""
+            FROM lake.lipno.{table} ORDER BY kafka_partition, kafka_offset"""
+        found = engines.attached(context.http).sql(query).fetchall()
+        assert len(found) == records.COUNT
         sent = records.by_partition(without_time(client, sent_by(client)))
-        for p, offset, timestamp, key, value, headers, error, is_null in duckdb.sql(query).fetchall():
+        for p, offset, timestamp, key, value, headers, error, is_null in found:
             want = sent[p][offset]
             got = records.Record(
                 p,
