@@ -133,10 +133,13 @@ impl ServiceClient {
             return self.sender.send(call, None).await;
         }
 
+        self.sender.send(call, Some(&*self.key().await?)).await
+    }
+
+    pub(super) async fn key(&self) -> Result<Arc<AwsCredential>, LakeError> {
         let no_key = |cause: Cause| Retry(Reason::of(cause).at("there is no key to sign with"));
         let key = tokio::time::timeout(TIMEOUT, self.keys.get_credential()).await;
-        let key = key.map_err(|e| no_key(e.into()))?.map_err(|e| no_key(e.into()))?;
-        self.sender.send(call, Some(&key)).await
+        key.map_err(|e| no_key(e.into()))?.map_err(|e| no_key(e.into()))
     }
 
     /// Whether the store lets this key read an object that exists. `path` is below the lake's root.

@@ -22,6 +22,7 @@ mod identity;
 mod issuers;
 mod keys;
 mod leftovers;
+mod msk;
 mod parts;
 mod profile;
 mod put;
@@ -52,6 +53,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub use calls::{ServiceCall, ServiceClient, ServiceReply, SessionKey};
+pub use msk::MskSigner;
 pub use removal::RemovalEvidence;
 pub use s3::{Bucket, S3Config, bucket_of};
 pub use settings::{AwsEnvironment, ClientStoreProperties, checked_url};
