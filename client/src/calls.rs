@@ -1,4 +1,4 @@
-//! The requests that the client sends, each in one version, and their frames.
+//! The requests that the client sends, each with its highest version, and their frames.
 
 use crate::ClientError;
 use bytes::{Bytes, BytesMut};
@@ -34,14 +34,16 @@ calls! {
     15 5 k15_describe_groups DescribeGroupsRequest DescribeGroupsResponse;
     16 5 k16_list_groups ListGroupsRequest ListGroupsResponse;
     17 1 k17_sasl_handshake SaslHandshakeRequest SaslHandshakeResponse;
+    18 0 k18_api_versions ApiVersionsRequest ApiVersionsResponse;
     19 7 k19_create_topics CreateTopicsRequest CreateTopicsResponse;
     20 6 k20_delete_topics DeleteTopicsRequest DeleteTopicsResponse;
     21 2 k21_delete_records DeleteRecordsRequest DeleteRecordsResponse;
     22 4 k22_init_producer_id InitProducerIdRequest InitProducerIdResponse;
     24 3 k24_add_partitions_to_txn AddPartitionsToTxnRequest AddPartitionsToTxnResponse;
     26 3 k26_end_txn EndTxnRequest EndTxnResponse;
+    29 3 k29_describe_acls DescribeAclsRequest DescribeAclsResponse;
     32 4 k32_describe_configs DescribeConfigsRequest DescribeConfigsResponse;
-    36 2 k36_sasl_authenticate SaslAuthenticateRequest SaslAuthenticateResponse;
+    36 1 k36_sasl_authenticate SaslAuthenticateRequest SaslAuthenticateResponse;
     37 3 k37_create_partitions CreatePartitionsRequest CreatePartitionsResponse;
     42 2 k42_delete_groups DeleteGroupsRequest DeleteGroupsResponse;
     44 1 k44_incremental_alter_configs IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse;
@@ -59,7 +61,7 @@ fn api<C: Call>() -> Result<Api, ClientError> {
 }
 
 /// A request without its length. A connection carries one request at a time, so all have the correlation id 0.
-pub(crate) fn frame<C: Call>(request: &C, client_id: &str) -> Result<Bytes, ClientError> {
+pub(crate) fn frame<C: Call>(request: &C, version: i16, client_id: &str) -> Result<Bytes, ClientError> {
     let mut frame = BytesMut::new();
     // Where the writer would leave room for records that are sent from files. These requests have none.
     let mut gaps = Vec::new();
@@ -67,18 +69,18 @@ pub(crate) fn frame<C: Call>(request: &C, client_id: &str) -> Result<Bytes, Clie
 
     let header = RequestHeader {
         request_api_key: C::KEY,
-        request_api_version: C::VERSION,
+        request_api_version: version,
         correlation_id: 0,
         client_id: Some(client_id.into()),
     };
-    header.encode(&mut writer, api::<C>()?.request_header_version(C::VERSION));
-    request.encode(&mut writer, C::VERSION);
+    header.encode(&mut writer, api::<C>()?.request_header_version(version));
+    request.encode(&mut writer, version);
     Ok(frame.freeze())
 }
 
-pub(crate) fn response<C: Call>(frame: &Bytes) -> Result<C::Response, ClientError> {
+pub(crate) fn response<C: Call>(frame: &Bytes, version: i16) -> Result<C::Response, ClientError> {
     let mut reader = Reader::new(frame);
-    ResponseHeader::decode(&mut reader, api::<C>()?.response_header_version(C::VERSION))
-        .and_then(|_| C::Response::decode(&mut reader, C::VERSION))
+    ResponseHeader::decode(&mut reader, api::<C>()?.response_header_version(version))
+        .and_then(|_| C::Response::decode(&mut reader, version))
         .map_err(ClientError::unreadable)
 }

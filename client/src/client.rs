@@ -36,6 +36,16 @@ pub trait Transport: Send + Sync {
     fn exchange<'a>(&'a self, to: Destination<'a>, frame: Bytes)
     -> BoxFuture<'a, Result<Bytes, ClientError>>;
 
+    /// The version of an API in which to ask, up to `highest`. A broker of this project knows that one.
+    fn version<'a>(
+        &'a self,
+        _to: Destination<'a>,
+        _key: i16,
+        highest: i16,
+    ) -> BoxFuture<'a, Result<i16, ClientError>> {
+        Box::pin(std::future::ready(Ok(highest)))
+    }
+
     /// Whether `exchange` finds leaders and coordinators itself. If not, it gets only `Any` and `Broker`.
     fn finds_brokers(&self) -> bool {
         false
@@ -43,6 +53,11 @@ pub trait Transport: Send + Sync {
 
     /// The brokers of the latest metadata.
     fn learn(&self, _brokers: &[Broker]) {}
+
+    /// Fails if the metadata of this cluster must not be used.
+    fn check_cluster(&self, _id: &str) -> Result<(), ClientError> {
+        Ok(())
+    }
 }
 
 /// Where things were when they were last looked up.
@@ -96,8 +111,18 @@ impl<'t> Client<'t> {
         to: Destination<'_>,
         request: &C,
     ) -> Result<C::Response, ClientError> {
-        let answer = self.transport.exchange(to, calls::frame(request, self.client_id)?).await?;
-        calls::response::<C>(&answer)
+        self.exchange_up_to(to, request, C::VERSION).await
+    }
+
+    pub(crate) async fn exchange_up_to<C: Call>(
+        &self,
+        to: Destination<'_>,
+        request: &C,
+        highest: i16,
+    ) -> Result<C::Response, ClientError> {
+        let version = self.transport.version(to, C::KEY, highest).await?;
+        let answer = self.transport.exchange(to, calls::frame(request, version, self.client_id)?).await?;
+        calls::response::<C>(&answer, version)
     }
 
     /// The leader of a partition, as last known.

@@ -61,7 +61,7 @@ pub struct Config {
 }
 
 impl Config {
-    fn read(config: DescribeConfigsResourceResult) -> Config {
+    pub(crate) fn read(config: DescribeConfigsResourceResult) -> Config {
         let source = match config.config_source {
             1 => ConfigSource::Topic,
             2 => ConfigSource::Broker,

@@ -42,6 +42,11 @@ pub struct Fetched {
 }
 
 impl Fetched {
+    /// The size of what came.
+    pub fn bytes(&self) -> usize {
+        self.batches.len()
+    }
+
     /// Gives `each` the records from `position` on, and moves that past them. A record at which it breaks is not taken.
     pub fn visit(
         &self,

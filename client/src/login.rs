@@ -4,9 +4,11 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use futures::future::BoxFuture;
 use ring::{digest, hmac, pbkdf2};
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 /// Kafka's bounds. Fewer would make the password easy to guess for whoever poses as the server.
 const ITERATIONS: RangeInclusive<u32> = 4096..=16_384;
@@ -36,6 +38,17 @@ pub struct Login {
     pub mechanism: Mechanism,
     pub user: String,
     pub password: String,
+}
+
+/// Gives OAUTHBEARER a token for each new connection.
+pub trait Tokens: Send + Sync {
+    fn token(&self) -> BoxFuture<'_, Result<String, String>>;
+}
+
+#[derive(Clone)]
+pub enum Sasl {
+    Password(Login),
+    Bearer(Arc<dyn Tokens>),
 }
 
 /// SCRAM's second message, and what the server must answer to it.

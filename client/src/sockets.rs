@@ -7,11 +7,12 @@
 
 use crate::calls::{self, Call};
 use crate::error::check;
-use crate::{Broker, ClientError, Destination, Login, Mechanism, Transport};
+use crate::{Broker, ClientError, Destination, Login, Mechanism, Sasl, Tokens, Transport};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use protocol::ErrorCode;
 use protocol::message::k17_sasl_handshake::SaslHandshakeRequest;
 use protocol::message::k36_sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use rustls::ClientConfig;
@@ -51,7 +52,7 @@ impl std::fmt::Display for Address {
 #[derive(Clone, Default)]
 pub struct Security {
     pub tls: Option<Arc<ClientConfig>>,
-    pub login: Option<Login>,
+    pub login: Option<Sasl>,
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -63,6 +64,7 @@ struct Connection {
     input: BytesMut,
     last_used: Instant,
     login_ends: Option<Instant>,
+    response_bytes_max: usize,
 }
 
 impl Connection {
@@ -74,6 +76,9 @@ impl Connection {
         let len = self.stream.read_u32().await? as usize;
         if len > RESPONSE_BYTES_MAX {
             return Err(io::Error::other("what answers there does not speak Kafka's protocol in this way"));
+        }
+        if len > self.response_bytes_max {
+            return Err(io::Error::other(format!("its answer of {len} bytes is too large")));
         }
         while self.input.len() < len {
             let missing = len - self.input.len();
@@ -88,8 +93,8 @@ impl Connection {
     }
 
     async fn call<C: Call>(&mut self, request: &C) -> Result<C::Response, ClientError> {
-        let answer = self.exchange(calls::frame(request, CLIENT_ID)?).await;
-        calls::response::<C>(&answer.map_err(|error| ClientError::NoAnswer(error.to_string()))?)
+        let answer = self.exchange(calls::frame(request, C::VERSION, CLIENT_ID)?).await;
+        calls::response::<C>(&answer.map_err(|error| ClientError::NoAnswer(error.to_string()))?, C::VERSION)
     }
 
     async fn authenticate(&mut self, message: String) -> Result<SaslAuthenticateResponse, ClientError> {
@@ -97,10 +102,45 @@ impl Connection {
         check(answer.error_code, answer.error_message.as_ref()).map(|()| answer)
     }
 
-    async fn log_in(&mut self, login: &Login) -> Result<(), ClientError> {
+    async fn log_in(&mut self, sasl: &Sasl) -> Result<(), ClientError> {
         let began = Instant::now();
-        let offered = self.call(&SaslHandshakeRequest { mechanism: login.mechanism.name().into() }).await?;
-        check(offered.error_code, None)?;
+        let answer = match sasl {
+            Sasl::Password(login) => self.prove_password(login).await?,
+            Sasl::Bearer(tokens) => self.show_token(&**tokens).await?,
+        };
+
+        let lifetime = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
+        self.login_ends = lifetime.and_then(|ms| began.checked_add(Duration::from_millis(ms / 2)));
+        Ok(())
+    }
+
+    async fn choose(&mut self, mechanism: &'static str) -> Result<(), ClientError> {
+        let offered = self.call(&SaslHandshakeRequest { mechanism: mechanism.into() }).await?;
+        let names = Vec::from_iter(offered.mechanisms.iter().map(|name| name.to_string())).join(", ");
+
+        let message = match ErrorCode(offered.error_code) {
+            ErrorCode::UNSUPPORTED_SASL_MECHANISM => format!("the broker takes no {mechanism}, only {names}"),
+            ErrorCode::ILLEGAL_SASL_STATE => "this port takes no login".into(),
+            _ => String::new(),
+        };
+        check(offered.error_code, Some(&message.into()))
+    }
+
+    async fn show_token(&mut self, tokens: &dyn Tokens) -> Result<SaslAuthenticateResponse, ClientError> {
+        let token = tokens.token().await.map_err(ClientError::refused)?;
+        self.choose("OAUTHBEARER").await?;
+
+        // RFC 7628: a server that refuses the token says why in a challenge.
+        let answer = self.authenticate(format!("n,,\x01auth=Bearer {token}\x01\x01")).await?;
+        if answer.auth_bytes.is_empty() {
+            return Ok(answer);
+        }
+        let message = format!("the token is refused: {:.300}", String::from_utf8_lossy(&answer.auth_bytes));
+        Err(ClientError::Code { code: ErrorCode::SASL_AUTHENTICATION_FAILED, message })
+    }
+
+    async fn prove_password(&mut self, login: &Login) -> Result<SaslAuthenticateResponse, ClientError> {
+        self.choose(login.mechanism.name()).await?;
 
         let random = ring::rand::generate::<[u8; 16]>(&ring::rand::SystemRandom::new());
         let nonce = protocol::Uuid(random.map_err(|_| ClientError::refused("no random numbers"))?.expose())
@@ -115,10 +155,7 @@ impl Connection {
                 return Err(ClientError::refused("the server does not know the password"));
             }
         }
-
-        let lifetime = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
-        self.login_ends = lifetime.and_then(|ms| began.checked_add(Duration::from_millis(ms / 2)));
-        Ok(())
+        Ok(answer)
     }
 
     fn is_fresh(&self) -> bool {
@@ -137,11 +174,29 @@ pub struct Sockets {
     first: Mutex<Address>,
     security: Security,
     known: Mutex<Known>,
+    response_bytes_max: usize,
 }
 
 impl Sockets {
     pub fn new(bootstrap: Address, security: Security) -> Sockets {
-        Sockets { first: bootstrap.into(), security, known: Mutex::default() }
+        Sockets {
+            first: bootstrap.into(),
+            security,
+            known: Mutex::default(),
+            response_bytes_max: RESPONSE_BYTES_MAX,
+        }
+    }
+
+    /// Further addresses to begin with, should the first one not answer.
+    pub(crate) fn with_others(mut self, others: &[Address]) -> Sockets {
+        // They get ids that no broker has.
+        let all = others.iter().cloned().chain([self.first.get_mut().clone()]);
+        self.known.get_mut().brokers.extend((i32::MIN..).zip(all));
+        self
+    }
+
+    pub(crate) fn with_limit(self, response_bytes_max: usize) -> Sockets {
+        Sockets { response_bytes_max, ..self }
     }
 
     async fn connect(&self, address: &Address) -> Result<Connection, ClientError> {
@@ -165,8 +220,13 @@ impl Sockets {
             }
         };
 
-        let mut connection =
-            Connection { stream, input: BytesMut::new(), last_used: Instant::now(), login_ends: None };
+        let mut connection = Connection {
+            stream,
+            input: BytesMut::new(),
+            last_used: Instant::now(),
+            login_ends: None,
+            response_bytes_max: self.response_bytes_max,
+        };
         if let Some(login) = &self.security.login {
             connection.log_in(login).await?;
         }

@@ -155,6 +155,7 @@ impl Client<'_> {
         let brokers = Vec::from_iter(
             answer.brokers.iter().map(|b| Broker::new(b.node_id, &b.host, b.port, b.rack.as_ref())),
         );
+        self.transport.check_cluster(answer.cluster_id.as_deref().unwrap_or_default())?;
         self.transport.learn(&brokers);
 
         let topics = answer.topics.into_iter().map(Topic::read).collect::<Result<_, _>>()?;
