@@ -30,6 +30,8 @@ use std::time::Duration;
 
 /// Size of the block of producer ids that a broker allocates from the cluster.
 const PRODUCER_ID_BLOCK: i64 = 1_000;
+/// A new mirror leaves at least so many producer ids unused.
+pub const MIRROR_SKIPS_IDS_MIN: i64 = 1 << 40;
 /// Minimum time between two warnings that an internal topic cannot be created, because clients retry many times a second.
 const UNMADE_TOLD_MS: i64 = 10 * 1000;
 const CHANGES_WAIT: Duration = Duration::from_secs(3);
@@ -190,7 +192,9 @@ impl Broker {
     /// The next producer id. No id is issued twice: the unused rest of a block is lost when the process ends.
     pub async fn next_producer_id(&self) -> Result<i64, MetadataError> {
         let mut held = self.producer_ids.lock().await;
-        if held.0 >= held.1 {
+        // A new mirror skips ids, because the source's producers may have those of the block.
+        let is_passed = self.metadata.image().next_producer_id.saturating_sub(held.1) >= MIRROR_SKIPS_IDS_MIN;
+        if held.0 >= held.1 || is_passed {
             match self.metadata.propose(Command::AllocateProducerIds { count: PRODUCER_ID_BLOCK }).await? {
                 Outcome::ProducerIds { first, count } => *held = (first, first + count),
                 other => return Err(MetadataError::Fatal(format!("unexpected outcome {other:?}"))),

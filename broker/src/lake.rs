@@ -33,7 +33,7 @@ pub fn conflict(config: &TopicConfig) -> Option<&'static str> {
 }
 
 /// The same for a topic that is to go from the configs `before` to those of `own`.
-pub(crate) fn conflict_in(
+pub fn conflict_in(
     broker: &Broker,
     before: Option<&BTreeMap<String, String>>,
     own: &BTreeMap<String, String>,
@@ -123,6 +123,7 @@ mod tests {
                 partitions,
                 number: 1,
                 grows: false,
+                mirrored: None,
             };
             let topics = [(topic.id, Arc::new(topic))].into_iter().collect();
             unread(&Image { topics, sole_writer: Some(BrokerId(1)), ..Image::default() }, TopicId::default())

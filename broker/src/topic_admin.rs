@@ -32,6 +32,14 @@ pub fn refused(code: ErrorCode) -> Failed {
     (code, if is_unknown { "this topic does not exist" } else { "Authorization failed." }.to_string())
 }
 
+/// Why a mirrored topic takes no records or partitions from clients.
+#[cold]
+pub fn mirrored(mirror: &str) -> String {
+    format!(
+        "the mirror {mirror} copies this topic from another cluster; `lipno mirror promote` makes it writable"
+    )
+}
+
 /// NONE for a success.
 pub fn code_of<T>(result: &Result<T, Failed>) -> ErrorCode {
     result.as_ref().err().map_or(ErrorCode::NONE, |(code, _)| *code)

@@ -9,6 +9,7 @@ use crate::image::{Broker, DeadLetters, Duty, LakeArranged, LakeLatest, LakeRole
 use crate::lake::cold::{Checked, ColdChange, LakeRows};
 use crate::lake::repair::{RepairedTable, RevivedTopic};
 use crate::lake::saves::SaveChange;
+use crate::mirror::MirrorChange;
 use crate::security::SecurityChange;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -193,6 +194,8 @@ pub enum Command {
     Save(SaveChange),
     /// Changes users, ACLs, or whether ACLs are on. Check `machine::may_secure` before proposing it.
     Secure(SecurityChange),
+    /// Adds or changes a mirror, or one of its topics. Check `Image::supports` of `MIRROR_LEVEL` before adding one.
+    Mirror { name: String, change: MirrorChange },
     /// Changes that were proposed at the same time, in their order; each is accepted or refused by itself.
     Many(Vec<Command>),
 }
@@ -219,6 +222,7 @@ impl Command {
             Command::RepairLakeTable { next, .. } => 1 + next.repair.gaps.len() + next.repair.kept.len(),
             Command::ReviveTopic(new) => 1 + new.assignment.len() + new.table.columns.len(),
             Command::Cold { change, .. } => 1 + change.len(),
+            Command::Mirror { change, .. } => change.weight(),
             Command::ReadyBroker { gone, .. } => 1 + gone.len(),
             Command::EndClosedTopic { ends, .. } => 1 + ends.len(),
             Command::LoseReplicas { lost, .. } => 1 + lost.len(),
@@ -387,6 +391,8 @@ pub enum Refusal {
     Unproven(String),
     #[error("cluster {0} has taken the lake over")]
     Replaced(String),
+    #[error("{0}")]
+    Mirror(String),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

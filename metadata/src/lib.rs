@@ -11,6 +11,7 @@ pub mod lake;
 mod latencies;
 pub mod machine;
 pub mod map;
+mod mirror;
 pub mod registry;
 pub mod security;
 mod sums;
@@ -23,4 +24,7 @@ pub use lake::saves::{SaveChange, SaveHead};
 pub use lake::shared::{LakeSharing, SharedLake, WriterTerm};
 pub use lake::tables::COLUMN_ID_FIRST;
 pub use latencies::Latencies;
+pub use mirror::{
+    Mirror, MirrorChange, MirrorSettings, MirrorStage, MirroredPartition, MirroredTopic, TopicChange,
+};
 pub use security::{Acl, AclSettings, AclWish, CLUSTER_NAME, Kind, Op, Security, SecurityChange};

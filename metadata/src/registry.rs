@@ -32,6 +32,9 @@ pub(crate) fn own(image: &mut Image, topic: Option<TopicId>, above: i32) -> Resu
     if let Some(count) = found.map(|t| t.partitions.len()).filter(|count| *count != 1) {
         return Err(Refusal::PartitionCount(count));
     }
+    if let Some(mirror) = found.and_then(|t| t.mirrored_by()) {
+        return Err(Refusal::Mirror(format!("the mirror {mirror} copies {TOPIC}: promote it first")));
+    }
     raise_level(image, SCHEMAS_LEVEL)?;
     image.registry = Registry { topic, last_id: image.registry.last_id.max(above) };
     Ok(Outcome::Done)

@@ -27,6 +27,9 @@ pub struct Security {
     pub is_on: bool,
     /// The brokers whose configs asked for ACLs at their last start.
     pub wishes: BTreeMap<BrokerId, AclSettings>,
+    /// By mirror, the ACLs that it has added.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub mirrored_acls: BTreeMap<String, BTreeSet<Acl>>,
 }
 
 fn write_acls<S: Serializer>(acls: &Map<Acl, ()>, s: S) -> Result<S::Ok, S::Error> {

@@ -9,8 +9,8 @@ use crate::folder::Folder;
 use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembership, TypeConfig, end_of};
 use metadata::command::Outcome;
 use metadata::image::{
-    ARRANGE_LEVEL, CLOSING_LEVEL, COLD_LEVEL, Image, MOVES_LEVEL, PUBLISH_LEVEL, QUIET_LEVEL, REPAIR_LEVEL,
-    SCHEMAS_LEVEL, SECURITY_LEVEL, STATE_LEVEL, TYPES_LEVEL,
+    ARRANGE_LEVEL, CLOSING_LEVEL, COLD_LEVEL, Image, MIRROR_LEVEL, MOVES_LEVEL, PUBLISH_LEVEL, QUIET_LEVEL,
+    REPAIR_LEVEL, SCHEMAS_LEVEL, SECURITY_LEVEL, STATE_LEVEL, TYPES_LEVEL,
 };
 use metadata::machine;
 use metadata::security::NOTICE;
@@ -41,6 +41,7 @@ const STATE_NOTICE: &str =
     "in this folder state tables can have delete files (metadata level 11): use a newer release of Lipno";
 const QUIET_NOTICE: &str =
     "in this folder tables can have compressed metadata (metadata level 12): use a newer release of Lipno";
+const MIRROR_NOTICE: &str = "this folder has mirrors (metadata level 13): use a newer release of Lipno";
 const PUBLISH_NOTICE: &str = "in this folder tables keep lake.publish of their deleted topics (metadata level 6): use a newer release of Lipno";
 
 #[derive(Serialize, Deserialize)]
@@ -64,7 +65,8 @@ fn seal(stored: &Stored) -> io::Result<Vec<u8>> {
     let mut json = Vec::new();
     if stored.image.level >= SECURITY_LEVEL {
         let notice = match stored.image.level {
-            QUIET_LEVEL.. => QUIET_NOTICE,
+            MIRROR_LEVEL.. => MIRROR_NOTICE,
+            QUIET_LEVEL => QUIET_NOTICE,
             STATE_LEVEL => STATE_NOTICE,
             REPAIR_LEVEL => REPAIR_NOTICE,
             ARRANGE_LEVEL => ARRANGE_NOTICE,
@@ -102,6 +104,7 @@ fn unseal<I: DeserializeOwned>(bytes: &[u8]) -> io::Result<Stored<I>> {
         REPAIR_NOTICE,
         STATE_NOTICE,
         QUIET_NOTICE,
+        MIRROR_NOTICE,
     ]
     .into_iter()
     .find_map(after);

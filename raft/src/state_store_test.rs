@@ -133,10 +133,55 @@ fn security() -> Security {
         &AlterUsers { key, changes: vec![UserChange::Import { name: "a".into(), credentials }] },
     );
     Security {
+        mirrored_acls: [("m".to_string(), [acl.clone()].into())].into_iter().collect(),
         acls: [(acl, ())].into_iter().collect(),
         users,
         is_on: true,
         wishes: [(BrokerId(1), wish)].into(),
+    }
+}
+
+fn mirror() -> metadata::Mirror {
+    let settings = metadata::MirrorSettings {
+        from: "h:9092".into(),
+        topics: Some("t".into()),
+        groups: Some("g".into()),
+        acls: true,
+        no_schemas: true,
+        topic_configs: [("retention.ms".into(), "5".into())].into(),
+        start_latest: true,
+        adopt: true,
+    };
+    let first_topics = ["t".to_string()].into();
+    metadata::Mirror {
+        settings,
+        source_cluster: "other".into(),
+        login: "sealed".into(),
+        is_paused: true,
+        first_topics,
+    }
+}
+
+fn mirrored() -> metadata::MirroredTopic {
+    let partition = metadata::MirroredPartition {
+        start: 1,
+        missed: 2,
+        missed_from: 3,
+        missed_to: 5,
+        accepted_to: 6,
+        end: Some(7),
+    };
+    metadata::MirroredTopic {
+        mirror: "m".into(),
+        source_id: id(8),
+        stage: metadata::MirrorStage::Stopped("why".into()),
+        first_epoch: 100_000,
+        adopted_ms: 9,
+        partitions: [(0, partition)].into(),
+        copied_configs: ["retention.ms".to_string()].into(),
+        is_source_compacted: true,
+        caught_up_ms: 10,
+        may_lack_tombstones: true,
     }
 }
 
@@ -173,11 +218,18 @@ fn full() -> Image {
         })),
         removed_in: Some(LeaderEpoch(2)),
     };
-    let topic =
-        Topic { id: TopicId(id(5)), name: "t".into(), partitions: vec![partition], number: 7, grows: true };
+    let topic = Topic {
+        id: TopicId(id(5)),
+        name: "t".into(),
+        partitions: vec![partition],
+        number: 7,
+        grows: true,
+        mirrored: Some(Arc::new(mirrored())),
+    };
     let config: BTreeMap<String, String> = [("retention.ms".into(), "5".into())].into();
     let resources = [Resource::Topic("t".into()), Resource::Broker("1".into()), Resource::Group("g".into())];
     Image {
+        mirrors: [("m".to_string(), Arc::new(mirror()))].into_iter().collect(),
         closed: Default::default(),
         cold: [(topic.id, Arc::new(cold()))].into_iter().collect(),
         saves: Arc::new(saves(topic.id)),

@@ -21,6 +21,7 @@ pub fn of_refuse(r: &Refuse) -> ErrorCode {
         Refuse::Unverified(code) => *code,
         // Every client sends a batch again after this code, and knows that it was not stored. Kafka uses it so, too.
         Refuse::NotEnoughReplicas | Refuse::BehindRefused => ErrorCode::NOT_ENOUGH_REPLICAS,
+        Refuse::Mirrored => ErrorCode::POLICY_VIOLATION,
         Refuse::Offline => ErrorCode::KAFKA_STORAGE_ERROR,
     }
 }

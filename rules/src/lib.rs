@@ -5,6 +5,7 @@
 //! - `partition` is one replica: its epochs, high watermark, in-sync replicas and producers.
 //! - `groups` and `transaction` are the two coordinators, and `coordinator` is the runtime that both run in.
 //! - `cluster` elects leaders and places replicas.
+//! - `mirror` copies another cluster's partitions.
 //! - `security` has logins, ACLs and the audit log.
 
 pub mod clock;
@@ -17,6 +18,7 @@ pub mod error_of;
 pub mod fetch_session;
 pub mod groups;
 pub mod limits;
+pub mod mirror;
 pub mod page;
 pub mod partition;
 pub mod pattern;

@@ -1,4 +1,4 @@
-//! The program: the command line (`cli`), start and stop (`run`), membership in a `cluster`, the `http` port, and `import`s.
+//! The program: the command line (`cli`), start and stop (`run`), membership in a `cluster`, the `http` port, `import`s and `mirror`s.
 //!
 //! The binary runs `program`; tests use this library.
 
@@ -15,6 +15,7 @@ mod kafka_test;
 mod listen;
 mod loading;
 mod log_filter;
+mod mirror;
 pub mod program;
 mod questions;
 pub mod reference;

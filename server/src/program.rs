@@ -33,6 +33,7 @@ pub fn main() -> ExitCode {
         Some(Command::Consume(consume)) => return ask(consume.run(args)),
         Some(Command::Group(group)) => return ask(group.run(args)),
         Some(Command::Import(import)) => return ask(import.run(args)),
+        Some(Command::Mirror(mirror)) => return ask(mirror.run(args)),
         Some(Command::Broker(broker)) => return ask(broker.run(args)),
         Some(Command::Schema(schema)) => return ask(schema.run(args)),
         Some(Command::User(user)) => return ask(user.run(args)),

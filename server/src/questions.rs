@@ -4,6 +4,7 @@ use crate::heal;
 use crate::http::console;
 use crate::http::relay::{self, Relayed};
 use crate::import::{self, Imports};
+use crate::mirror::Mirrors;
 use bytes::{BufMut, Bytes, BytesMut};
 use lake::service::questions;
 use lake::service::state::LakeService;
@@ -29,16 +30,25 @@ pub enum Question {
     Schemas(registry::Call),
     /// For the broker that runs the imports; the answer is an `import::Reply`.
     Imports(import::Command),
+    /// The answer is `mirror::status::Reports`.
+    Mirrors,
+}
+
+/// The parts of the program that answer, beside the broker and the lake.
+#[derive(Clone)]
+pub struct Answerers {
+    pub imports: Weak<Imports>,
+    pub mirrors: Weak<Mirrors>,
+    pub relayed: Relayed,
 }
 
 /// Answers other brokers from now on, and lets DeleteTopics reach them.
-pub fn listen(broker: &Arc<Broker>, lake: &Arc<LakeService>, imports: &Arc<Imports>, relayed: Relayed) {
-    let imports = Arc::downgrade(imports);
+pub fn listen(broker: &Arc<Broker>, lake: &Arc<LakeService>, answerers: Answerers) {
     let (of, weak) = (Arc::downgrade(broker), Arc::downgrade(lake));
     broker.calls.answer_with(Box::new(move |question| {
         let both = of.upgrade().zip(weak.upgrade());
         let task = both.map(|(broker, lake)| {
-            lake.shared.runtime.clone().spawn(serve(broker, lake, imports.clone(), relayed.clone(), question))
+            lake.shared.runtime.clone().spawn(serve(broker, lake, answerers.clone(), question))
         });
         Box::pin(async move {
             let Some(task) = task else { return Bytes::new() };
@@ -55,14 +65,8 @@ pub fn listen(broker: &Arc<Broker>, lake: &Arc<LakeService>, imports: &Arc<Impor
     }));
 }
 
-async fn serve(
-    broker: Arc<Broker>,
-    lake: Arc<LakeService>,
-    imports: Weak<Imports>,
-    relayed: Relayed,
-    question: Bytes,
-) -> Bytes {
-    let (said, bytes) = match answer(&broker, &lake, &imports, &relayed, &question).await {
+async fn serve(broker: Arc<Broker>, lake: Arc<LakeService>, answerers: Answerers, question: Bytes) -> Bytes {
+    let (said, bytes) = match answer(&broker, &lake, &answerers, &question).await {
         Ok(PeerAnswer { json: said, bytes }) => (Ok(said), bytes),
         Err(why) => (Err(why.to_string()), Bytes::new()),
     };
@@ -79,8 +83,7 @@ async fn serve(
 async fn answer(
     broker: &Arc<Broker>,
     lake: &Arc<LakeService>,
-    imports: &Weak<Imports>,
-    relayed: &Relayed,
+    answerers: &Answerers,
     question: &[u8],
 ) -> Result<PeerAnswer, AskError> {
     let of_lake = match serde_json::from_slice(question) {
@@ -99,11 +102,14 @@ async fn answer(
         Question::Console(question) => console::questions::answer(broker, lake, question).await,
         Question::Schemas(call) => plain(lipno_broker::registry::here(broker, call).await),
         Question::Imports(command) => {
-            let imports = imports.upgrade().ok_or_else(|| AskError::refused("it is stopping"))?;
+            let imports = answerers.imports.upgrade().ok_or_else(|| AskError::refused("it is stopping"))?;
             plain(imports.answer(broker, command).await)
         }
+        Question::Mirrors => {
+            plain(answerers.mirrors.upgrade().map(|mirrors| mirrors.here()).unwrap_or_default())
+        }
         Question::Http(question) => {
-            let served = relayed.lock().clone();
+            let served = answerers.relayed.lock().clone();
             relay::answer(broker, served, question).await
         }
     }

@@ -252,7 +252,8 @@ What `--help` prints for each command. Options that many commands share are desc
 | 2 | wrong options | wrong options, or no answer could be had | wrong options, no answer, or not done |
 
 The other commands exit with 0 when they are done, and otherwise with 2 and the reason on stderr. `lipno import status` exits with 1
-if an import fails or has refused a file, and `lipno schema check` if the schema would be refused.
+if an import fails or has refused a file, `lipno mirror status` if a topic is failing or stopped, `lipno mirror verify` if the copy
+differs, and `lipno schema check` if the schema would be refused.
 ",
     );
     let mut command = Args::command();

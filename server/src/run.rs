@@ -14,6 +14,8 @@ use crate::http::{self, HttpThread, Starting};
 use crate::identity;
 use crate::import::{self, Imports};
 use crate::listen::{self, Bound};
+use crate::mirror::{self, Mirrors};
+use crate::questions::{self, Answerers};
 use crate::sql::{self, Sql};
 use lake::service::state::LakeService;
 use lake::table::lake::Lake;
@@ -62,6 +64,7 @@ pub struct Running {
     pub net: Arc<Net>,
     lake: Arc<LakeService>,
     imports: Arc<Imports>,
+    mirrors: Arc<Mirrors>,
     /// The network threads live as long as these.
     threads: Vec<NetworkThread>,
     dirs: Vec<(Arc<Dir>, std::thread::JoinHandle<()>)>,
@@ -156,7 +159,13 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let lake = lake::service::start::prepare(&broker, &member.secret).await.map_err(other)?;
     let relayed = http::relay::Relayed::default();
     let imports = Arc::<Imports>::default();
-    crate::questions::listen(&broker, &lake, &imports, relayed.clone());
+    let mirrors = Mirrors::new(&broker, &member.secret);
+    let answerers = Answerers {
+        imports: Arc::downgrade(&imports),
+        mirrors: Arc::downgrade(&mirrors),
+        relayed: relayed.clone(),
+    };
+    questions::listen(&broker, &lake, answerers);
     let dirs = broker.replicas.dirs().iter().cloned().map(dir_thread).collect::<Result<Vec<_>, _>>()?;
     let threads = network_threads(&broker)?;
     let mut tasks = vec![peer::start(&broker, &threads), tokio::spawn(cluster::watch::run(broker.clone()))];
@@ -167,7 +176,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let coordinators = Coordinators::start(broker.clone(), group_calls, txn_calls).map_err(other)?;
     let cleaner = Cleaner::start(broker.clone()).map_err(other)?;
     let sql = Sql::new();
-    tasks.extend(background_tasks(&broker, &lake, &sql, &imports));
+    tasks.extend(background_tasks(&broker, &lake, &sql, &imports, &mirrors));
     let net = Net::new(live, broker.metrics.connections.clone());
     let (addresses, accepting) = serve(&broker, &net, bound, &files, &threads)?;
     let service = http::service(
@@ -175,6 +184,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         lake.clone(),
         sql.clone(),
         imports.clone(),
+        mirrors.clone(),
         recorder,
         &member.secret,
         &relayed,
@@ -189,6 +199,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         net,
         lake,
         imports,
+        mirrors,
         threads,
         dirs,
         cleaner,
@@ -227,6 +238,7 @@ fn background_tasks(
     lake: &Arc<LakeService>,
     sql: &Arc<Sql>,
     imports: &Arc<Imports>,
+    mirrors: &Arc<Mirrors>,
 ) -> Vec<tokio::task::JoinHandle<()>> {
     let found = hanging::Found::default();
     let mut tasks = vec![
@@ -236,9 +248,11 @@ fn background_tasks(
             lake.clone(),
             sql.clone(),
             imports.clone(),
+            mirrors.clone(),
             found.clone(),
         )),
         tokio::spawn(import::run(broker.clone(), imports.clone())),
+        tokio::spawn(mirror::run(broker.clone(), mirrors.clone())),
         tokio::spawn(hanging::run(broker.clone(), found)),
         tokio::spawn(crate::heal::run(broker.clone(), lake.cold.clone())),
         tokio::spawn(cluster::mover::run(broker.clone())),
@@ -297,6 +311,7 @@ impl Running {
     /// Hands partitions over, takes no more connections and requests, answers those in flight, writes checkpoints, leaves Raft.
     pub async fn stop(self) {
         self.imports.stop();
+        self.mirrors.stop();
         let last_save = lake::jobs::saves::last::begin(&self.broker, &self.lake.saves).await;
         let began = self.broker.clock.instant_now();
         drop(self.admin);

@@ -266,6 +266,38 @@ pub enum Rule {
     MergeAcrossSharedFiles,
     /// A cold table also takes the file of such a merge.
     WiderFileCommitted,
+    /// A mirror copies the batches of aborted transactions.
+    AbortedCopied,
+    /// For a mirror, an abort also drops its producer's next transaction.
+    AbortDropsNext,
+    /// A mirror keeps the source's producer in a batch.
+    SourceProducerKept,
+    /// A mirror gives a damaged batch a new checksum.
+    BadChecksumReplaced,
+    /// A mirror takes an answer without records for a gap.
+    EmptyAnswerIsGap,
+    /// A mirror does not compare after an election at the source.
+    NoComparisonAfterElection,
+    /// A promotion takes one look at the source for proof that it stands still.
+    OldLagCounts,
+    /// A promotion waits only for the source's last stable offset.
+    OpenTransactionOverlooked,
+    /// A mirror takes a topic with another id for the same.
+    NewTopicIdIgnored,
+    /// A mirrored log's start follows the source's past the table's end.
+    StartPassesTable,
+    /// After an unclean election a mirrored log leaves out the offsets that its table has.
+    CopySkipsLost,
+    /// A copied group offset has a leader epoch.
+    CommittedEpochCopied,
+    /// A copied group offset passes what is copied of its partition.
+    OffsetPassesCopy,
+    /// A mirror replaces an offset that a client has committed here.
+    LocalCommitReplaced,
+    /// A mirror takes a failed listing of ACLs for an empty one.
+    FailedListingRemovesAcls,
+    /// A mirror appends after a promotion has begun.
+    LateAnswerAppended,
 }
 
 impl Rule {

@@ -46,6 +46,7 @@ pub struct BrokerConfig {
     pub schemas: super::schemas::SchemasConfig,
     pub sql: SqlConfig,
     pub imports: super::imports::ImportConfig,
+    pub mirrors: super::mirrors::MirrorConfig,
     pub auto_create_topics: bool,
     pub num_partitions: i32,
     /// `None`: by the size of the cluster, see `Broker::replication_factor`.
@@ -409,6 +410,7 @@ impl BrokerConfig {
             log_retention_check_ms: r.number("log.retention.check.interval.ms")?,
             producer_id_expiration_ms: r.number("producer.id.expiration.ms")?,
             imports: super::imports::ImportConfig::read(&r, &lake.s3)?,
+            mirrors: super::mirrors::MirrorConfig::read(&r)?,
             lake,
             rack: r.optional("broker.rack"),
             num_network_threads: r.number("num.network.threads")?,

@@ -25,6 +25,7 @@ pub mod group;
 pub mod imports;
 pub mod lake;
 pub mod listeners;
+pub mod mirrors;
 pub mod net;
 mod prefixed;
 pub mod schemas;

@@ -27,6 +27,7 @@ use crate::request::early_batches::EarlyBatches;
 use crate::request::leader_hint::{Hints, awaits_news};
 use crate::request::{CloseConnection, Head, Peer};
 use crate::security::{Access, Op};
+use crate::topic_admin;
 use crate::topics::{TopicEntry, is_internal};
 use crate::workers::Task;
 use crate::{flow, limits};
@@ -202,12 +203,13 @@ pub(super) struct Done {
 impl Done {
     /// Counts a refused batch. A response names up to `FAULTS_MAX` records, and beyond that one for each batch.
     #[cold]
-    fn refused(&mut self, a: &mut PartitionProduceResponse) {
+    fn refused(&mut self, topic: &Found, a: &mut PartitionProduceResponse) {
         self.failed = true;
         a.record_errors.truncate(FAULTS_MAX.saturating_sub(self.faults).max(1));
         a.record_errors.shrink_to_fit();
         self.faults += a.record_errors.len();
-        if a.error_code == ErrorCode::POLICY_VIOLATION.0 {
+        let is_mirrored = topic.as_ref().is_ok_and(|topic| topic.state.mirrored_by().is_some());
+        if a.error_code == ErrorCode::POLICY_VIOLATION.0 && !is_mirrored {
             Full::Producers.counter().increment(1);
         }
     }
@@ -255,7 +257,7 @@ impl Request<'_> {
                     }
                 }
                 if !matches!(a.error_code, 0 | WAITING) {
-                    done.refused(&mut a);
+                    done.refused(topic, &mut a);
                     let comes_again = match topic {
                         Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => false,
                         // The audit log has no room now, but may have room for the next batch.
@@ -314,6 +316,10 @@ impl Request<'_> {
         }
         if let Some(why) = self.why_closed(topic, p.index) {
             refuse(a, ErrorCode::INVALID_TOPIC_EXCEPTION, why);
+            return Ok(false);
+        }
+        if let Some(mirror) = topic.state.mirrored_by() {
+            refuse(a, ErrorCode::POLICY_VIOLATION, &topic_admin::mirrored(mirror));
             return Ok(false);
         }
         // A follower gets the batch too, because it must know what it refused in case it leads when the next batch arrives.

@@ -17,6 +17,7 @@ use protocol::message::k08_offset_commit::response::{
 use protocol::message::k08_offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use rules::coordinator::route::{exists, exists_by_id};
 use rules::groups::coordinator::records::is_too_long;
+use rules::groups::offsets::epoch_of_client;
 use std::sync::Arc;
 
 /// The error for a topic whose first use the audit log has no room to record.
@@ -37,6 +38,11 @@ fn has_unrecorded(topics: &[OffsetCommitResponseTopic]) -> bool {
 fn refuse_the_rest(topics: &mut [OffsetCommitResponseTopic], code: ErrorCode) {
     let all = topics.iter_mut().flat_map(|t| t.partitions.iter_mut());
     all.filter(|p| p.error_code == 0).for_each(|p| p.error_code = code.0);
+}
+
+/// Only a broker may commit as a mirror.
+fn leader_epoch(head: &Head, asked: i32) -> i32 {
+    if head.who.is_trusted() { asked } else { epoch_of_client(asked) }
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> Report<OffsetCommitResponse> {
@@ -71,7 +77,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> 
                             topic: e.name.to_string(),
                             partition: p.partition_index,
                             offset: p.committed_offset,
-                            leader_epoch: p.committed_leader_epoch,
+                            leader_epoch: leader_epoch(&head, p.committed_leader_epoch),
                             metadata,
                         },
                     );

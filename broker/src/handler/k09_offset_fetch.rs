@@ -20,6 +20,7 @@ use protocol::message::k09_offset_fetch::{OffsetFetchRequest, OffsetFetchRespons
 use protocol::{ErrorCode, Str, Uuid};
 use rules::coordinator::route::exists_by_id;
 use rules::groups::CommittedOffset;
+use rules::groups::offsets::epoch_of_client;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -66,7 +67,7 @@ fn partition(
     OffsetFetchResponsePartitions {
         partition_index: index,
         committed_offset: found.map_or(-1, |o| o.offset),
-        committed_leader_epoch: found.map_or(-1, |o| o.leader_epoch),
+        committed_leader_epoch: found.map_or(-1, |o| epoch_of_client(o.leader_epoch)),
         metadata: Some(found.map(|o| Str::from(&o.metadata)).unwrap_or_default()),
         error_code: 0,
     }

@@ -38,6 +38,9 @@ fn advance(broker: &Broker, topic: &TopicEntry, p: &DeleteRecordsPartition) -> R
     if topic.has(p.partition_index) && (is_internal(&topic.name) || crate::registry::guards(broker, topic)) {
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
+    if topic.has(p.partition_index) && topic.state.mirrored_by().is_some() {
+        return Err(ErrorCode::POLICY_VIOLATION);
+    }
     let replica = topic.replica(p.partition_index)?;
     let epoch = replica.leader_epoch();
     replica.check_epoch(-1).map_err(|e| of_refuse(&e))?;

@@ -23,6 +23,7 @@ use replica::partition::wake::Mailbox;
 use rules::coordinator::partition_of;
 use rules::coordinator::route::exists;
 use rules::groups::coordinator::records::is_too_long;
+use rules::groups::offsets::epoch_of_client;
 use rules::partition::producer::Origin;
 use rules::partition::verification::Verify;
 use rules::transaction::verify::Generation;
@@ -126,7 +127,7 @@ pub async fn handle(
                         topic: t.name.to_string(),
                         partition: p.partition_index,
                         offset: p.committed_offset,
-                        leader_epoch: p.committed_leader_epoch,
+                        leader_epoch: epoch_of_client(p.committed_leader_epoch),
                         metadata,
                     },
                 );

@@ -18,6 +18,7 @@ use protocol::message::k32_describe_configs::response::{
 };
 use protocol::message::k32_describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
 use protocol::{ErrorCode, Str};
+use rules::mirror::choice::ORIGIN_CONFIG;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -87,7 +88,21 @@ fn topic_entries(broker: &Broker, t: &TopicEntry) -> Vec<Entry<'static>> {
                 sources,
             }
         })
+        .chain(origin_entry(&image, t))
         .collect()
+}
+
+/// Only of a topic that a mirror still copies. Tools that copy configs leave it out, because it is a read-only default.
+fn origin_entry(image: &Image, topic: &TopicEntry) -> Option<Entry<'static>> {
+    let mirror = image.mirrors.get(topic.state.mirrored_by()?)?;
+    Some(Entry {
+        name: ORIGIN_CONFIG,
+        kind: Kind::String as i8,
+        doc: "The id of the cluster from which a mirror copies this topic.",
+        read_only: true,
+        may_be_null: false,
+        sources: vec![(SOURCE_DEFAULT, ORIGIN_CONFIG, mirror.source_cluster.clone())],
+    })
 }
 
 fn group_entries(broker: &Broker, name: &str) -> Vec<Entry<'static>> {

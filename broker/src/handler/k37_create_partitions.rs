@@ -24,6 +24,9 @@ async fn grow(
     if is_internal(&t.name) || crate::registry::guards(broker, topic) {
         return Err((ErrorCode::INVALID_TOPIC_EXCEPTION, "internal topics cannot grow".into()));
     }
+    if let Some(mirror) = topic.state.mirrored_by() {
+        return Err((ErrorCode::POLICY_VIOLATION, topic_admin::mirrored(mirror)));
+    }
     topic_admin::check_partition_count(t.count)?;
     let have = topic.state.partitions.len();
     let added = (t.count as usize).checked_sub(have).filter(|n| *n > 0);

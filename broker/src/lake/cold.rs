@@ -92,7 +92,7 @@ pub(crate) fn is_default(broker: &Broker) -> bool {
 }
 
 /// Makes a new topic cold if that is the default and nothing forbids it.
-pub(crate) fn with_default(broker: &Broker, topic: &str, configs: &mut Configs) {
+pub fn with_default(broker: &Broker, topic: &str, configs: &mut Configs) {
     let defaults = &broker.live.for_topic(topic).topic_defaults;
     if !is_default(broker) || configs.contains_key(COLD_CONFIG) || crate::topics::is_internal(topic) {
         return;

@@ -194,6 +194,14 @@ table! {
         "Records that this broker has loaded for an import";
     IMPORT_FAILING: Gauge "lipno_import_failing" ["import"]
         "1 while an import cannot read its source or write its topic";
+    MIRROR_LAG: Gauge "lipno_mirror_lag_offsets" ["mirror" "topic"]
+        "Offsets that the source has and this broker's partitions of the topic lack; absent while that is unknown";
+    MIRROR_LAG_SECONDS: Gauge "lipno_mirror_lag_seconds" ["mirror" "topic"]
+        "For how long the oldest record that this broker has not copied has waited, at most; absent while that is unknown";
+    MIRROR_FAILING: Gauge "lipno_mirror_failing" ["mirror" "topic"]
+        "1 while a topic is stopped, or this broker cannot copy a partition of it";
+    MIRROR_MISSED: Counter "lipno_mirror_missed_offsets_total" ["mirror" "topic"]
+        "Offsets that the source deleted before they were copied; the same on all brokers";
     LAKE_FOREIGN_COMMITS: Counter "lipno_lake_foreign_commits_total" []
         "Commits that somebody made through Glue or the REST catalog, and that this broker has undone";
     LAKE_KEYS: Counter "lipno_lake_vended_keys_total" ["result"]

@@ -1,14 +1,17 @@
 //! Reads a `_schemas` that another registry writes, on its leader, and again whenever it has grown.
 
-use super::{TOPIC, unavailable};
+use super::{PAUSE, TOPIC, unavailable};
 use crate::broker::Broker;
 use crate::replicas::Replica;
 use protocol::ids::TopicId;
-use registry::{Call, Reply, State};
+use registry::{Call, Reply, State, code};
+use std::sync::atomic::Ordering;
 use storage::LogError;
 
 /// Twice what the brokers' own registry takes.
 const BYTES_MAX: usize = 512 << 20;
+/// A mirror asks its source twice a second.
+const MIRROR_WAIT_MS: i64 = 2_000;
 
 /// What was read so far.
 #[derive(Default)]
@@ -40,7 +43,27 @@ pub fn apply(replica: &Replica, start: i64, end: i64, state: &mut State) -> Resu
     }
 }
 
+/// While a mirror copies the topic, a schema is unknown only if the source lacked it after the call had come.
 pub async fn answer(broker: &Broker, call: Call) -> Reply {
+    let asked_ms = broker.clock.mono_ms();
+    let reply = answer_now(broker, call.clone()).await;
+
+    let unknown = [code::NO_SUBJECT, code::NO_VERSION, code::NO_SCHEMA];
+    let is_unknown = reply.as_ref().is_err_and(|failure| unknown.contains(&failure.error_code));
+    let mirrored =
+        broker.topics.by_name(TOPIC).filter(|topic| is_unknown && topic.state.mirrored_by().is_some());
+    let Some(replica) = mirrored.and_then(|topic| topic.local(0).cloned()) else { return reply };
+
+    while broker.registry.mirrored_ms.load(Ordering::Acquire) <= asked_ms || replica.is_sync_pending() {
+        if broker.clock.mono_ms() - asked_ms > MIRROR_WAIT_MS {
+            return Err(unavailable("the mirror of _schemas has not caught up with its source"));
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    answer_now(broker, call).await
+}
+
+async fn answer_now(broker: &Broker, call: Call) -> Reply {
     let replica = broker
         .replicas
         .local(TOPIC, 0)

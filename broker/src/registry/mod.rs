@@ -26,6 +26,7 @@ use rules::coordinator::Unread;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 /// How long a call waits for a leader, and the pause between two attempts.
@@ -50,6 +51,8 @@ pub struct Registry {
     inbox: Mutex<Option<Inbox>>,
     foreign: Arc<tokio::sync::Mutex<foreign::Read>>,
     verdicts: validation::Verdicts,
+    /// The monotonic time at which a mirror last found that `_schemas` has all of the source's records.
+    mirrored_ms: AtomicI64,
     /// The topics whose rows wait for a schema.
     pub outages: Mutex<BTreeMap<TopicId, Outage>>,
 }
@@ -65,11 +68,22 @@ pub struct Outage {
 impl Default for Registry {
     fn default() -> Registry {
         let ((handle, inbox), (foreign, verdicts, outages)) = (Handle::channel(), Default::default());
-        Registry { handle, inbox: Mutex::new(Some(inbox)), foreign, verdicts, outages }
+        Registry {
+            handle,
+            inbox: Mutex::new(Some(inbox)),
+            foreign,
+            verdicts,
+            mirrored_ms: AtomicI64::new(i64::MIN),
+            outages,
+        }
     }
 }
 
 impl Registry {
+    pub fn note_mirrored(&self, mono_ms: i64) {
+        self.mirrored_ms.fetch_max(mono_ms, Ordering::AcqRel);
+    }
+
     /// The loop's end of the handle, once.
     pub(crate) fn take_inbox(&self) -> Option<Inbox> {
         self.inbox.lock().take()

@@ -140,6 +140,10 @@ impl Who {
         Who::new(principal, address, listener, !principal.starts_with("User:"))
     }
 
+    pub fn is_trusted(&self) -> bool {
+        self.is_trusted
+    }
+
     /// The name that this client's memory is accounted to: its principal, or its address if it is anonymous.
     pub fn owner(&self) -> Arc<str> {
         match &*self.principal {

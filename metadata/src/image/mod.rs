@@ -19,6 +19,7 @@ pub use table::{
 use crate::SharedLake;
 use crate::machine::closing::Closed;
 use crate::map::Map;
+use crate::mirror::{Mirror, MirroredTopic};
 use crate::security::Security;
 use crate::sums::Sums;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition, Uuid};
@@ -28,7 +29,7 @@ use std::sync::Arc;
 
 /// The highest metadata level (version of the rules in `machine::apply`) that this release supports. Single-broker releases have
 /// 0.
-pub const LEVEL: u32 = QUIET_LEVEL;
+pub const LEVEL: u32 = MIRROR_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
@@ -57,6 +58,8 @@ pub const STATE_LEVEL: u32 = 11;
 /// Metadata files in a bucket can be compressed; the first one raises the level to this one. Once all brokers support it, a
 /// table's owner commits for the quiet partitions of the others.
 pub const QUIET_LEVEL: u32 = 12;
+/// Topics can be copies of another cluster's. The first mirror raises the level to this one.
+pub const MIRROR_LEVEL: u32 = 13;
 /// The topic config that says whether a table goes to outer catalogs.
 pub const PUBLISH_CONFIG: &str = "lake.publish";
 /// The default replication factor, if there are enough brokers.
@@ -117,6 +120,8 @@ pub struct Image {
     pub cold: Map<TopicId, Arc<ColdTopic>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub saves: Arc<Saves>,
+    #[serde(default, with = "object", skip_serializing_if = "Map::is_empty")]
+    pub mirrors: Map<String, Arc<Mirror>>,
     /// Derived from the other fields, so that a new topic need not be compared with every other.
     #[serde(skip)]
     pub sums: Sums,
@@ -260,6 +265,9 @@ pub struct Topic {
     /// It has fewer than `USUAL_REPLICAS` only because brokers were missing, and gets them when there are enough.
     #[serde(default, skip_serializing_if = "is_default")]
     pub grows: bool,
+    /// Set if it is or was the copy of another cluster's topic.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mirrored: Option<Arc<MirroredTopic>>,
 }
 
 impl Topic {

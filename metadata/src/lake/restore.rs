@@ -128,7 +128,9 @@ fn open(image: &mut Image, t: &Topic, w: &Wishes<'_>) {
 
 /// The unused offsets count as committed, without rows.
 fn skip_offsets(image: &mut Image, t: &Topic, w: &Wishes<'_>) {
-    let Some(mut table) = image.lake.get(&t.id).filter(|_| w.skip > 0).map(|t| (**t).clone()) else { return };
+    // A mirrored topic gets the same records at the same offsets again.
+    let skips = w.skip > 0 && t.mirrored_by().is_none();
+    let Some(mut table) = image.lake.get(&t.id).filter(|_| skips).map(|t| (**t).clone()) else { return };
     for index in (0..).take(t.partitions.len()) {
         let end = next_offset(image, w.marks, t.id, index);
         if table.offsets.get(&index).is_none_or(|committed| *committed < end) {
@@ -236,6 +238,12 @@ pub fn join(image: &mut Image, saved: &Image, survivor: BrokerId, is_newer: bool
         cold::follow(image, *topic, false);
         give_cold_to(image, *topic, survivor);
     }
+    for (name, mirror) in saved.mirrors.iter() {
+        let is_needed = !image.mirrors.contains_key(name) && image.topics_of_mirror(name).next().is_some();
+        if is_newer || is_needed {
+            image.mirrors.insert(name.clone(), mirror.clone());
+        }
+    }
     if is_newer {
         let of_others = saved.configs.iter().filter(|(resource, _)| resource.topic().is_none());
         of_others.for_each(|(resource, values)| image.set_configs(resource.clone(), (**values).clone()));
@@ -267,6 +275,9 @@ fn join_topic(image: &mut Image, saved: &Image, t: &Topic, survivor: BrokerId, i
             p.unclean_epoch = Some(p.leader_epoch);
         }
         topic.partitions.extend(added);
+        if is_newer {
+            topic.mirrored = theirs.mirrored;
+        }
     }
     if is_newer || own.is_none() {
         let configs = saved.topic_configs(&t.name).map(|c| (**c).clone()).unwrap_or_default();

@@ -14,6 +14,8 @@ struct Changes {
     image: Image,
     gone: [Vec<TopicId>; 4],
     gone_configs: Vec<Resource>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    gone_mirrors: Vec<String>,
 }
 
 fn is_secret(resource: &Resource) -> bool {
@@ -59,8 +61,10 @@ fn between(now: &Image, before: &Image) -> Changes {
     let ((topics, a), (lake, b)) = (changes(&now.topics, &before.topics), changes(&now.lake, &before.lake));
     let ((cold, c), (closed, d)) = (changes(&now.cold, &before.cold), changes(&now.closed, &before.closed));
     let (configs, gone_configs) = changes(&now.configs, &before.configs);
+    let (mirrors, gone_mirrors) = changes(&now.mirrors, &before.mirrors);
     Changes {
-        image: Image { topics, lake, cold, closed, configs, ..numbers(now) },
+        image: Image { topics, lake, cold, closed, configs, mirrors, ..numbers(now) },
+        gone_mirrors,
         gone: [a, b, c, d],
         gone_configs,
     }
@@ -68,9 +72,10 @@ fn between(now: &Image, before: &Image) -> Changes {
 
 /// Whether a save of `now` would have anything that one of `before` lacks.
 pub fn differs(now: &Image, before: &Image) -> bool {
-    let Changes { image: i, gone, gone_configs } = between(now, before);
+    let Changes { image: i, gone, gone_configs, gone_mirrors } = between(now, before);
     let changed = i.topics.len() + i.lake.len() + i.cold.len() + i.closed.len() + i.configs.len();
-    changed + gone_configs.len() + gone.iter().map(Vec::len).sum::<usize>() > 0
+    let mirrors = i.mirrors.len() + gone_mirrors.len();
+    changed + mirrors + gone_configs.len() + gone.iter().map(Vec::len).sum::<usize>() > 0
         || (now.next_producer_id, now.registry, now.level)
             != (before.next_producer_id, before.registry, before.level)
         || !Arc::ptr_eq(&now.security, &before.security)
@@ -108,7 +113,7 @@ pub fn secret(image: &Image) -> serde_json::Result<Vec<u8>> {
 
 /// Applies what `public` gave. Call `Image::loaded` after the last.
 pub fn apply_public(image: &mut Image, json: &[u8]) -> serde_json::Result<()> {
-    let Changes { image: new, gone: [topics, lake, cold, closed], gone_configs } =
+    let Changes { image: new, gone: [topics, lake, cold, closed], gone_configs, gone_mirrors } =
         serde_json::from_slice(json)?;
     let old = std::mem::take(image);
     *image = Image {
@@ -117,6 +122,7 @@ pub fn apply_public(image: &mut Image, json: &[u8]) -> serde_json::Result<()> {
         cold: old.cold,
         closed: old.closed,
         configs: old.configs,
+        mirrors: old.mirrors,
         names: old.names,
         ..numbers(&new)
     };
@@ -133,6 +139,7 @@ pub fn apply_public(image: &mut Image, json: &[u8]) -> serde_json::Result<()> {
     follow(&mut image.cold, &new.cold, &cold);
     follow(&mut image.closed, &new.closed, &closed);
     follow(&mut image.configs, &new.configs, &gone_configs);
+    follow(&mut image.mirrors, &new.mirrors, &gone_mirrors);
     Ok(())
 }
 

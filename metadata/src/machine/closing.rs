@@ -54,7 +54,12 @@ pub(super) fn close(image: &mut Image, id: TopicId, at_ms: i64) -> Result<Outcom
     }
     tables::topic_deleted(image, id, &old.name, false);
     topics::take_out(image, &old);
-    let topic = Topic { name: format!("{} (deleted {id})", old.name), grows: false, ..(*old).clone() };
+    let topic = Topic {
+        name: format!("{} (deleted {id})", old.name),
+        grows: false,
+        mirrored: None,
+        ..(*old).clone()
+    };
     image.sums.add(&topic);
     image.names.insert(topic.name.clone(), id);
     image.set_configs(Resource::Topic(topic.name.clone()), configs);

@@ -55,6 +55,7 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::Cold { topic, change } => lake::cold::change(image, *topic, change),
         Command::Save(change) => lake::saves::change(image, change),
         Command::Secure(change) => security::change(image, change),
+        Command::Mirror { name, change } => crate::mirror::apply(image, name, change),
         Command::RaiseLevel { level } => brokers::raise_level(image, *level),
         Command::LoseReplicas { id, epoch, lost } => partitions::lose(image, *id, *epoch, lost),
         Command::AlterPartitions { id, epoch, changes } => partitions::alter(image, *id, *epoch, changes),
@@ -155,7 +156,7 @@ fn allocate_ids(image: &mut Image, count: i64) -> Outcome {
     Outcome::ProducerIds { first, count }
 }
 
-fn alter_configs(
+pub(crate) fn alter_configs(
     image: &mut Image,
     resource: &Resource,
     topic: Option<TopicId>,
@@ -180,6 +181,7 @@ fn alter_configs(
     image.set_configs(resource.clone(), values);
     if let Some(id) = resource.topic().and_then(|name| image.names.get(name).copied()) {
         lake::cold::follow(image, id, false);
+        crate::mirror::set_here(image, id, changes);
     }
     match resource {
         Resource::Broker(_) => image.renew_defaults(),

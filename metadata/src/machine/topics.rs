@@ -3,7 +3,7 @@
 use super::known_brokers;
 use crate::command::{Outcome, Refusal};
 use crate::image::{Image, MOVES_LEVEL, NO_LEADER, Partition, Resource, Topic};
-use protocol::ids::{BrokerId, TopicId};
+use protocol::ids::{BrokerId, LeaderEpoch, TopicId};
 use std::sync::Arc;
 use wrong::Rule;
 
@@ -44,7 +44,7 @@ pub(crate) fn create(
     image.made += 1;
     // Below `MOVES_LEVEL`, `moves::find_growing` marks these topics when the level is raised.
     let grows = image.level >= MOVES_LEVEL && image.is_alone();
-    let topic = Topic { id, name: name.to_string(), partitions, number: image.made, grows };
+    let topic = Topic { id, name: name.to_string(), partitions, number: image.made, grows, mirrored: None };
     image.sums.add(&topic);
     image.topics.insert(id, Arc::new(topic));
     image.names.insert(name.to_string(), id);
@@ -56,7 +56,7 @@ pub(crate) fn create(
 }
 
 /// A topic that was not deleted.
-pub(super) fn open(image: &Image, id: TopicId) -> Result<&Arc<Topic>, Refusal> {
+pub(crate) fn open(image: &Image, id: TopicId) -> Result<&Arc<Topic>, Refusal> {
     image.topics.get(&id).filter(|t| !t.is_closed()).ok_or(Refusal::UnknownTopic)
 }
 
@@ -97,7 +97,8 @@ pub(super) fn add_partitions(
     // The proposer may have counted the replicas before the topic grew.
     let has_grown = |r: &Vec<BrokerId>| topic.partition(0).is_some_and(|p| r.len() < p.target().len());
     let is_behind = image.level >= MOVES_LEVEL && added.iter().any(has_grown);
-    topic.partitions.extend(added.iter().map(|r| partition(image, r)));
+    let leader_epoch = LeaderEpoch(topic.mirrored.as_ref().map_or(0, |mirrored| mirrored.first_epoch));
+    topic.partitions.extend(added.iter().map(|r| Partition { leader_epoch, ..partition(image, r) }));
     topic.partitions.iter().skip(first_new).for_each(|p| image.sums.add_partition(p));
     image.topics.insert(id, Arc::new(topic));
     crate::lake::cold::follow(image, id, true);

@@ -1,12 +1,12 @@
 //! Rewrites batches: with fewer records (compaction), another codec or log append time.
 //!
 //! Invariants:
-//! - Record offsets, the producer fields and the batch's offset range never change.
+//! - Record offsets never change. Only a mirror's functions change the producer fields or the batch's offset range.
 //! - A batch with no record left becomes an empty batch, which clients skip (KAFKA-5443).
 //!
-//! Called by the log's cleaner and by Produce.
+//! Called by the log's cleaner, by Produce and by mirrors.
 
-use super::batch::{BatchHeader, CODEC_MASK, DELETE_HORIZON, LOG_APPEND_TIME};
+use super::batch::{BatchHeader, CODEC_MASK, CONTROL, DELETE_HORIZON, LOG_APPEND_TIME, TRANSACTIONAL};
 use super::builder::{assemble, bytes_len, put_bytes};
 use super::codec::{Codec, CodecError};
 use super::record::{Record, RecordIter};
@@ -15,7 +15,11 @@ use bytes::{BufMut, Bytes};
 
 /// An empty batch that stands for offsets whose records are gone.
 pub fn filler(base_offset: i64, last_offset_delta: i32, leader_epoch: i32) -> Bytes {
-    let h = BatchHeader {
+    assemble(&empty_header(base_offset, last_offset_delta, leader_epoch), &[])
+}
+
+fn empty_header(base_offset: i64, last_offset_delta: i32, leader_epoch: i32) -> BatchHeader {
+    BatchHeader {
         base_offset,
         batch_length: 0,
         leader_epoch,
@@ -29,8 +33,62 @@ pub fn filler(base_offset: i64, last_offset_delta: i32, leader_epoch: i32) -> By
         producer_epoch: -1,
         base_sequence: -1,
         records_count: 0,
+    }
+}
+
+/// A control batch of no producer that stands for these offsets. Clients pass it as they pass a marker, whereas KafkaJS never gets
+/// past an answer of only empty batches.
+pub fn skip(base_offset: i64, last_offset_delta: i32, leader_epoch: i32) -> Bytes {
+    // The key is version 0 and type 1 (commit), and the value version 0 and coordinator epoch 0.
+    let marker = Record {
+        attributes: 0,
+        timestamp_delta: 0,
+        offset_delta: last_offset_delta,
+        key: Some(&[0, 0, 0, 1]),
+        value: Some(&[0; 6]),
+        header_count: 0,
+        headers: &[],
     };
-    assemble(&h, &[])
+    let mut records = Vec::new();
+    put_record(&mut records, &marker, 0);
+
+    let empty = empty_header(base_offset, last_offset_delta, leader_epoch);
+    assemble(&BatchHeader { attributes: CONTROL, records_count: 1, ..empty }, &records)
+}
+
+/// The header of a batch as it is in another cluster: without its producer and its transaction.
+pub fn without_producer(h: &BatchHeader) -> BatchHeader {
+    BatchHeader {
+        attributes: h.attributes & !TRANSACTIONAL,
+        producer_id: -1,
+        producer_epoch: -1,
+        base_sequence: -1,
+        ..*h
+    }
+}
+
+/// The part of a batch from `offset` on, which must be one of its offsets; `plain` has its records, decompressed.
+pub fn from_offset(h: &BatchHeader, plain: &[u8], offset: i64) -> Result<Bytes, CodecError> {
+    let shift = (offset - h.base_offset) as i32;
+    let mut records = Vec::with_capacity(plain.len());
+    let mut count = 0;
+    for record in RecordIter::new(plain, h.records_count) {
+        let record = record.map_err(|e| CodecError::Corrupt(Codec::None, e.to_string()))?;
+        if record.offset_delta >= shift {
+            let moved = Record { offset_delta: record.offset_delta - shift, ..record };
+            put_record(&mut records, &moved, record.timestamp_delta);
+            count += 1;
+        }
+    }
+
+    let last_offset_delta = h.last_offset_delta - shift;
+    if count == 0 {
+        return Ok(skip(offset, last_offset_delta, h.leader_epoch));
+    }
+
+    let codec = Codec::from_bits(h.codec_bits())?;
+    let packed = if codec == Codec::None { records } else { codec.compress(&records)? };
+    Ok(assemble(&BatchHeader { base_offset: offset, last_offset_delta, records_count: count, ..*h }, &packed))
 }
 
 fn put_record(out: &mut Vec<u8>, r: &Record<'_>, timestamp_delta: i64) {

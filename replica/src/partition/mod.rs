@@ -16,6 +16,7 @@ mod inherit;
 mod leader;
 mod leave;
 pub mod mailbox;
+mod mirror;
 mod nearest;
 pub mod open;
 mod produce;
@@ -276,6 +277,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             return None;
         }
         let s = self.state.lock();
+        if let Some(end) = s.machine.end_of_source_epoch(epoch) {
+            return Some((epoch, end));
+        }
         match epoch.cmp(&s.machine.leader_epoch()) {
             // An epoch older than all remaining ones ends where the first of them begins.
             std::cmp::Ordering::Less => {

@@ -181,8 +181,21 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             }
             None => Produced::Now(ack),
         };
+        self.after_decision(state, appended, until == Some(Until::Durable), readable);
+        produced
+    }
+
+    /// Releases the lock, and asks for what an append needs: followers, a sync and upkeep.
+    #[inline]
+    pub(super) fn after_decision(
+        &self,
+        mut state: MutexGuard<'_, State<D, W>>,
+        appended: bool,
+        must_sync: bool,
+        readable: &mut Readable<W>,
+    ) {
         let s = &mut *state;
-        let sync = appended && (self.wants_sync(s) || until == Some(Until::Durable));
+        let sync = appended && (self.wants_sync(s) || must_sync);
         let upkeep = appended && s.log.wants_upkeep();
         if appended {
             self.call_followers(s, readable);
@@ -190,7 +203,6 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         drop(state);
         self.after_append(sync, upkeep);
         readable.iter().for_each(W::readable);
-        produced
     }
 
     fn wants_sync(&self, s: &State<D, W>) -> bool {

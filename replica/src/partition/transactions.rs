@@ -84,6 +84,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if let Err(refuse) = s.machine.admit_marker(-1, true) {
             return Ok(Produced::Now(Ack::Refused(refuse)));
         }
+        // The producer's batches were refused, and a marker would take an offset of the source.
+        if s.machine.is_mirrored() && s.machine.producers.first_open().is_none() {
+            return Ok(Produced::Now(Ack::Stored { base_offset: s.log.end() }));
+        }
         if seen.is_some()
             && seen != s.machine.producers.view(m.producer_id)
             && !wrong::is(Rule::HangingFirstOffsetIgnored)

@@ -20,7 +20,7 @@ use parking_lot::{Mutex, RwLock};
 use protocol::Uuid;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use rules::clock::Now;
-use rules::partition::{Cold, REPEAT_MS, Role, View};
+use rules::partition::{Cold, Mirroring, REPEAT_MS, Role, View};
 use slab::Slab;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -340,7 +340,8 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                     if is_shared { policy.get_or_insert_with(|| image.policy(t)).min_isr_of(p) } else { 1 };
                 let view = View::of(image, p, self.me, has_roles, min_isr, self.settings.lag_ms);
                 let cold = Cold::of(image, replica.id).map(Box::new);
-                let view = View { is_closed: t.is_closed() || image.is_replaced(), cold, ..view };
+                let mirror = Mirroring::of(t, index);
+                let view = View { is_closed: t.is_closed() || image.is_replaced(), cold, mirror, ..view };
                 let (role, epoch) = (view.role, view.leader_epoch);
                 replica.follow(now, view, lake.and_then(|l| l.offsets.get(&index).copied()));
                 if !p.replicas.contains(&self.me) {

@@ -113,6 +113,7 @@ impl<M: Stored> Rig<M> {
                 partitions: vec![partition],
                 number: 0,
                 grows: false,
+                mirrored: None,
             }),
         );
         image.names.insert(name.into(), id);

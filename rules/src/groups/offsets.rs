@@ -7,6 +7,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Stands for the leader epoch in an offset that a mirror has copied. Clients cannot commit it, and are told -1.
+pub const COPIED_EPOCH: i32 = i32::MIN;
+
+/// A leader epoch that comes from a client or goes to one.
+pub fn epoch_of_client(leader_epoch: i32) -> i32 {
+    if leader_epoch == COPIED_EPOCH { -1 } else { leader_epoch }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
     pub offset: i64,

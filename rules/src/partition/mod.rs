@@ -17,6 +17,7 @@ mod follower;
 mod isr;
 mod late_markers;
 mod loss;
+mod mirror;
 mod nearest;
 pub mod producer;
 mod refusals;
@@ -29,6 +30,7 @@ pub use cold::{Cold, FAR_BYTES, FilesSeen};
 pub use follower::{Agreement, LeaderLacksRecords, Repair};
 pub use isr::{Fetched, FollowerState, Isr, REPEAT_MS};
 pub use loss::LogLoss;
+pub use mirror::{LogWriter, Mirroring};
 pub use role::{Peer, Role, View};
 pub use unhealthy_disk::Aside;
 
@@ -70,6 +72,8 @@ pub enum Refuse {
     NotEnoughReplicas,
     #[error("the partition's log dir is offline")]
     Offline,
+    #[error("a mirror copies this topic, so it takes no other records")]
+    Mirrored,
 }
 
 /// The response that a producer gets once `target` is below the high watermark.

@@ -50,6 +50,7 @@ pub struct View {
     /// The log takes no records: its topic was deleted and it only waits for its table, or the cluster was replaced.
     pub is_closed: bool,
     pub cold: Option<Box<super::Cold>>,
+    pub mirror: Option<super::Mirroring>,
 }
 
 impl View {
@@ -85,6 +86,7 @@ impl View {
             lag_ms,
             is_closed: false,
             cold: None,
+            mirror: None,
         }
     }
 
@@ -144,7 +146,12 @@ impl<A, F> PartitionMachine<A, F> {
     /// at once.
     #[inline]
     pub fn admit(&self, epoch: i32, wait_all: bool) -> Result<(), Refuse> {
-        if self.view.is_closed { Err(Refuse::NotLeader) } else { self.admit_marker(epoch, wait_all) }
+        if self.view.is_closed {
+            return Err(Refuse::NotLeader);
+        }
+
+        self.admit_marker(epoch, wait_all)?;
+        if self.is_mirrored() { Err(Refuse::Mirrored) } else { Ok(()) }
     }
 
     /// Where the log of a closed topic ends for good; `None` unless this replica leads, and all of it is committed and decided.

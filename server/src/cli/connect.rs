@@ -11,7 +11,7 @@ use crate::cli;
 use crate::http::api::kafka::{ABOUT, About, Listener, REQUEST};
 use bytes::Bytes;
 use client::{
-    Address, Client, ClientError, Destination, Login, Mechanism, Security, Sockets, Topic, Transport,
+    Address, Client, ClientError, Destination, Login, Mechanism, Sasl, Security, Sockets, Topic, Transport,
 };
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -83,7 +83,10 @@ fn security(http: &HttpClient, about: &About, listener: &Listener) -> Result<Opt
     if login.is_none() && !needs_no_login {
         return Ok(None);
     }
-    Ok(Some(Security { tls: listener.has_tls.then(|| http.tls_for_listeners()).transpose()?, login }))
+    Ok(Some(Security {
+        tls: listener.has_tls.then(|| http.tls_for_listeners()).transpose()?,
+        login: login.map(Sasl::Password),
+    }))
 }
 
 async fn at_listener(

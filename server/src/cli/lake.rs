@@ -233,35 +233,38 @@ impl Broker {
         whole(self.send(Method::GET, path, q).await?).await
     }
 
-    /// The last line of a long answer; what comes before it is progress.
     async fn last_line(&self, method: Method, path: &str) -> Result<Value, String> {
-        let mut answer = self.send(method, path, &[]).await?;
-        let is_shown = std::io::stderr().is_terminal();
-        let (mut buffer, mut last) = (Vec::new(), Value::Null);
-        while let Some(bytes) = answer.chunk().await.map_err(|e| told(&e))? {
-            buffer.extend_from_slice(&bytes);
-            while let Some(end) = buffer.iter().position(|b| *b == b'\n') {
-                let line: Vec<u8> = buffer.drain(..=end).collect();
-                let value: Value =
-                    serde_json::from_slice(&line).map_err(|e| format!("the answer is not JSON: {e}"))?;
-                match value.get("progress") {
-                    Some(p) if is_shown => {
-                        let n = |key: &str| p.get(key).and_then(Value::as_u64).unwrap_or(0);
-                        eprint!("\rpartition {} of {}, {} rows ", n("partition"), n("partitions"), n("rows"));
-                    }
-                    _ => {}
-                }
-                last = value;
-            }
-            if buffer.len() > ANSWER_BYTES_MAX {
-                return Err("the answer is too large".into());
-            }
-        }
-        if is_shown {
-            eprintln!();
-        }
-        Ok(last)
+        last_line(self.send(method, path, &[]).await?).await
     }
+}
+
+/// The last line of a long answer; what comes before it is progress.
+pub(super) async fn last_line(mut answer: reqwest::Response) -> Result<Value, String> {
+    let is_shown = std::io::stderr().is_terminal();
+    let (mut buffer, mut last) = (Vec::new(), Value::Null);
+    while let Some(bytes) = answer.chunk().await.map_err(|e| told(&e))? {
+        buffer.extend_from_slice(&bytes);
+        while let Some(end) = buffer.iter().position(|b| *b == b'\n') {
+            let line: Vec<u8> = buffer.drain(..=end).collect();
+            let value: Value =
+                serde_json::from_slice(&line).map_err(|e| format!("the answer is not JSON: {e}"))?;
+            match value.get("progress") {
+                Some(p) if is_shown => {
+                    let n = |key: &str| p.get(key).and_then(Value::as_u64).unwrap_or(0);
+                    eprint!("\rpartition {} of {}, {} rows ", n("partition"), n("partitions"), n("rows"));
+                }
+                _ => {}
+            }
+            last = value;
+        }
+        if buffer.len() > ANSWER_BYTES_MAX {
+            return Err("the answer is too large".into());
+        }
+    }
+    if is_shown {
+        eprintln!();
+    }
+    Ok(last)
 }
 
 /// A longer name shifts only its own line instead of widening the column, because topic names may have 249 characters.

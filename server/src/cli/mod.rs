@@ -13,6 +13,7 @@ pub mod group;
 pub mod health;
 pub mod import;
 pub mod lake;
+pub mod mirror;
 pub(crate) mod moves;
 mod position;
 pub mod produce;
@@ -84,6 +85,7 @@ pub enum Command {
     Consume(consume::ConsumeArgs),
     Group(group::GroupArgs),
     Import(import::ImportArgs),
+    Mirror(Box<mirror::MirrorArgs>),
     Schema(schema::SchemaArgs),
     Broker(broker::BrokerArgs),
     Cluster(ClusterArgs),

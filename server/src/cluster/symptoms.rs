@@ -9,9 +9,11 @@
 
 use super::troubles::{
     CATALOGS, COLD, COORDINATOR, DAMAGE, DOUBT, FILES, FULL, HANGING, IMPORTS, KEPT_FILES, KEYS, LOST,
-    OFFLINE, PUBLISH, SAVES, SCHEDULED, SET_ASIDE, SLOW, SLOW_BROKER, SQL, STORE, SUSPENDED, TABLE, WRITES,
+    MIRRORS, OFFLINE, PUBLISH, SAVES, SCHEDULED, SET_ASIDE, SLOW, SLOW_BROKER, SQL, STORE, SUSPENDED, TABLE,
+    WRITES,
 };
 use crate::import::Imports;
+use crate::mirror::{self, Mirrors};
 use crate::set_aside::SetAsideEntry;
 use crate::sql::{self, Sql};
 use lake::jobs::write::view::has_new;
@@ -55,13 +57,14 @@ pub async fn run(
     lake: Arc<LakeService>,
     sql: Arc<Sql>,
     imports: Arc<Imports>,
+    mirrors: Arc<Mirrors>,
     hanging: lipno_broker::transactions::hanging::Found,
 ) {
     let mut symptoms = Symptoms { hanging, imports, ..Symptoms::default() };
     loop {
         let replicas = broker.replicas.locals();
         let (findings, ticks) =
-            (symptoms.look(&broker, &lake, &sql, &replicas), 1 + replicas.len() / REPLICAS_A_TICK);
+            (symptoms.look(&broker, &lake, &sql, &mirrors, &replicas), 1 + replicas.len() / REPLICAS_A_TICK);
         drop(replicas);
         for _ in 0..ticks {
             broker
@@ -78,6 +81,7 @@ impl Symptoms {
         broker: &Broker,
         lake: &LakeService,
         sql: &Sql,
+        mirrors: &Mirrors,
         replicas: &[Arc<Replica>],
     ) -> Vec<Finding> {
         let (image, now_ms) = (broker.metadata.image(), broker.clock.mono_ms());
@@ -121,6 +125,7 @@ impl Symptoms {
             SQL.quoting(if let sql::State::Down(why) = sql.state() { vec![why] } else { Vec::new() }),
             SCHEDULED.of(sql.failing()),
             IMPORTS.of(self.imports.failing()),
+            MIRRORS.of(mirror::status::unwell(broker, mirrors)),
             KEYS.quoting(Vec::from_iter(lake.vendor.get().and_then(|vendor| vendor.error()))),
         ];
         own.into_iter().chain(self.of_lake(broker, lake, &image, replicas)).flatten().collect()

@@ -108,6 +108,7 @@ pub const SCHEDULED: Kind = kind(
     "SELECT * FROM lipno_schedules has the cause",
 );
 pub const IMPORTS: Kind = kind("imports", "imports stand still on", "lipno import status has the cause");
+pub const MIRRORS: Kind = kind("mirrors", "mirrors stand still on", "lipno mirror status has the cause");
 const CLOCK: Kind = kind("clock", "", "Correct it");
 const LINK: Kind = kind("link", "", "Repair the network between their peer ports, and compare the MTUs");
 
@@ -136,6 +137,7 @@ pub const KINDS: &[Kind] = &[
     SQL,
     SCHEDULED,
     IMPORTS,
+    MIRRORS,
     CLOCK,
     LINK,
 ];

@@ -29,6 +29,7 @@ pub use starting::Starting;
 
 use crate::cluster::status;
 use crate::import::Imports;
+use crate::mirror::Mirrors;
 use crate::sql::Sql;
 use api::routes::{Route, route};
 use auth::rights::Caller;
@@ -62,6 +63,7 @@ struct Http {
     lake: Arc<LakeService>,
     sql: Arc<Sql>,
     imports: Arc<Imports>,
+    mirrors: Arc<Mirrors>,
     metrics: PrometheusHandle,
     /// One page of metrics is made at a time, because each takes a copy of all committed offsets.
     pages: Arc<Turns>,
@@ -97,6 +99,7 @@ pub fn routes() -> impl Iterator<Item = &'static Doc> {
         .chain(api::lake::documented())
         .chain(api::records::documented())
         .chain(api::imports::documented())
+        .chain(api::mirrors::documented())
         .chain(api::kafka::documented())
         .chain(api::sql::documented())
 }
@@ -121,6 +124,7 @@ pub(crate) fn service(
     lake: Arc<LakeService>,
     sql: Arc<Sql>,
     imports: Arc<Imports>,
+    mirrors: Arc<Mirrors>,
     metrics: PrometheusHandle,
     secret: &Secret,
     for_peers: &relay::Relayed,
@@ -141,6 +145,7 @@ pub(crate) fn service(
             lake: lake.clone(),
             sql,
             imports: imports.clone(),
+            mirrors: mirrors.clone(),
             metrics,
             pages,
             failure,
@@ -152,11 +157,13 @@ pub(crate) fn service(
         .merge(api::kafka::router(names.clone()))
         .merge(api::records::router(names.clone()))
         .merge(api::imports::router(names.clone()))
+        .merge(api::mirrors::router(names.clone()))
         .merge(tables)
         .merge(api)
         .merge(console)
         .merge(registry::router(&broker))
         .layer(Extension(imports))
+        .layer(Extension(mirrors))
         .layer(Extension(Arc::<console::upload::Uploads>::default()))
         .layer(axum::middleware::from_fn_with_state(broker, api::redirect::point))
         .layer(axum::middleware::from_fn_with_state(Arc::new(work::Work::new()), work::share));
@@ -202,6 +209,7 @@ async fn render(State(h): State<Http>, Extension(caller): Extension<Caller>) -> 
     api::series::latest(&mut text, &h.broker, &h.lake, &topics);
     api::series::sql(&mut text, &h.sql);
     api::series::imports(&mut text, &h.imports.here());
+    api::series::mirrors(&mut text, &h.broker, &h.mirrors);
     api::series::groups(&mut text, &h.broker).await;
     if text.len() >= limits::METRICS_BYTES_MAX {
         Limit::Size.count(1);

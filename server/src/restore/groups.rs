@@ -10,6 +10,7 @@ use lake::jobs::saves::newest::SaveReader;
 use lake::table::saves::format::{self, GroupOffset, GroupOffsetsPart, SaveNotes};
 use protocol::ids::TopicId;
 use rules::cold::saves::Mark;
+use rules::groups::offsets::COPIED_EPOCH;
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError;
 
@@ -112,8 +113,9 @@ fn restored_offset(
     partition: &PartitionPlan,
 ) -> GroupOffset {
     // An offset below the start would be reset, perhaps to the end.
+    let leader_epoch = if newest.leader_epoch == COPIED_EPOCH { COPIED_EPOCH } else { -1 };
     let start =
-        GroupOffset { offset: partition.start, leader_epoch: -1, metadata: String::new(), ..newest.clone() };
+        GroupOffset { offset: partition.start, leader_epoch, metadata: String::new(), ..newest.clone() };
     let safe = safe.filter(|safe| safe.offset >= partition.start).unwrap_or(&start);
     // The group may have been rewound since.
     let lower = if newest.offset <= safe.offset { newest } else { safe };

@@ -257,7 +257,8 @@ impl Plan {
     }
 
     fn partition(&self, topic: &TopicPlan, table: &TablePlan, index: i32, old_start: i64) -> PartitionPlan {
-        let skip = self.note.skipped_offsets;
+        let is_mirrored = self.image.topics.get(&topic.id).is_some_and(|topic| topic.mirrored_by().is_some());
+        let skip = if is_mirrored { 0 } else { self.note.skipped_offsets };
         let mut next = restore::next_offset(&self.image, &self.marks, topic.id, index);
         if !self.image.lake.contains_key(&topic.id) {
             next = next.saturating_add(skip);

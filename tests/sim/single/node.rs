@@ -151,6 +151,7 @@ fn image() -> Arc<Image> {
         partitions: vec![partition; DATA],
         number: 1,
         grows: false,
+        mirrored: None,
     };
     let mut image = Image { version: 1, ..Image::default() };
     image.names.insert(topic.name.clone(), topic.id);

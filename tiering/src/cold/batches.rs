@@ -18,8 +18,8 @@ use bytes::Bytes;
 use protocol::primitive::{put_varint, put_varlong, varint_len, varlong_len};
 use protocol::records::batch::wrap_sequence;
 use protocol::records::builder::{bytes_len, put_bytes, write_header};
-use protocol::records::rewrite::filler;
-use protocol::records::{BatchBuilder, BatchHeader, Codec, HEADER_LEN, NewRecord};
+use protocol::records::rewrite::{filler, skip};
+use protocol::records::{BatchHeader, HEADER_LEN};
 use wrong::Rule;
 
 const BATCH_BYTES_MAX: usize = 1 << 20;
@@ -294,15 +294,7 @@ impl RebuiltBatches {
     /// Reaches `end` with a commit marker of no producer, which consumers skip. KafkaJS would not get past an empty batch.
     fn mark_end(&mut self) {
         if self.written_end < self.end {
-            // The leader epoch is -1. The key is version 0 and type 1 (commit), and the value version 0 and coordinator epoch 0.
-            let mut batch = BatchBuilder::new(Codec::None).control().placed(self.end - 1, -1);
-            batch.push(NewRecord {
-                timestamp: -1,
-                key: Some(&[0, 0, 0, 1]),
-                value: Some(&[0; 6]),
-                headers: &[],
-            });
-            self.bytes.extend_from_slice(&batch.finish().unwrap_or_default());
+            self.bytes.extend_from_slice(&skip(self.end - 1, 0, -1));
         }
     }
 

@@ -24,6 +24,7 @@ pub static BROKER_DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
         super::schemas::OF_BROKERS,
         CONSOLE,
         super::imports::IMPORTS,
+        super::mirrors::MIRRORS,
         SQL,
         SECURITY,
     ]

@@ -3,7 +3,7 @@
 //! Invariant: each fact about a config is stated once, in its definition.
 //!
 //! The readers take their ranges from the definitions, DescribeConfigs its texts, and docs/reference/configs.md is generated from
-//! them. The tables are in `broker`, `catalogs`, `console`, `imports`, `security`, `sql`, `topic` and `config::group`.
+//! them. The tables are in `broker`, `catalogs`, `console`, `imports`, `mirrors`, `security`, `sql`, `topic` and `config::group`.
 
 mod arranging;
 pub mod broker;
@@ -12,6 +12,7 @@ mod cold;
 mod console;
 mod imports;
 mod kinds;
+mod mirrors;
 pub(crate) mod schemas;
 mod security;
 mod sql;

@@ -7,7 +7,7 @@ pub mod container;
 pub mod java_options;
 pub(crate) mod kafka;
 pub mod layers;
-pub(crate) mod properties;
+pub mod properties;
 pub mod providers;
 
 use super::ConfigError;

@@ -14,14 +14,14 @@ use rustls::pki_types::CertificateDer;
 use rustls::{CipherSuite, SupportedCipherSuite};
 use std::path::PathBuf;
 
-const KEYSTORE: &str = "ssl.keystore.location";
-const KEYSTORE_PASSWORD: &str = "ssl.keystore.password";
-const KEY_PASSWORD: &str = "ssl.key.password";
-const TRUSTSTORE_PASSWORD: &str = "ssl.truststore.password";
-const KEY: &str = "ssl.keystore.key";
-const CHAIN: &str = "ssl.keystore.certificate.chain";
-const TRUSTSTORE: &str = "ssl.truststore.location";
-const TRUSTED: &str = "ssl.truststore.certificates";
+pub(super) const KEYSTORE: &str = "ssl.keystore.location";
+pub(super) const KEYSTORE_PASSWORD: &str = "ssl.keystore.password";
+pub(super) const KEY_PASSWORD: &str = "ssl.key.password";
+pub(super) const TRUSTSTORE_PASSWORD: &str = "ssl.truststore.password";
+pub(super) const KEY: &str = "ssl.keystore.key";
+pub(super) const CHAIN: &str = "ssl.keystore.certificate.chain";
+pub(super) const TRUSTSTORE: &str = "ssl.truststore.location";
+pub(super) const TRUSTED: &str = "ssl.truststore.certificates";
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const PROTOCOLS: &str = "ssl.enabled.protocols";
 const SUITES: &str = "ssl.cipher.suites";
@@ -152,7 +152,7 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The files that `location` names, and the values of the configs that can stand for them.
-fn store(
+pub(super) fn store(
     get: Get<'_>,
     location: &'static str,
     inline: &[&'static str],

@@ -8,6 +8,7 @@
 //! `net` does the I/O.
 
 mod chain;
+mod client;
 mod config;
 mod constraints;
 pub(super) mod der;
@@ -26,6 +27,7 @@ mod trust;
 mod watch;
 mod x509;
 
+pub use client::ClientTls;
 pub use config::{ClientAuth, KEYS, TlsConfig};
 pub use explain::{explain, is_about_certificate};
 pub use locked::Password;

@@ -200,7 +200,8 @@ fn key(secret: &Secret) -> Option<LessSafeKey> {
     Some(LessSafeKey::new(UnboundKey::from(key.expand(&[b"secrets of a save"], &CHACHA20_POLY1305).ok()?)))
 }
 
-fn encrypt(secret: &Secret, mut plain: Vec<u8>) -> Option<Vec<u8>> {
+/// Also for the logins of mirrors. `None` if there are no random numbers.
+pub fn encrypt(secret: &Secret, mut plain: Vec<u8>) -> Option<Vec<u8>> {
     let mut nonce = [0; NONCE_LEN];
     SystemRandom::new().fill(&mut nonce).ok()?;
     key(secret)?

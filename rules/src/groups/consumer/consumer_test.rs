@@ -30,6 +30,7 @@ fn topics(all: &[(&str, u8, usize)], version: u64) -> Topics {
         let partition = metadata::Partition::new(&[protocol::ids::BrokerId(1)]);
         let topic = metadata::Topic {
             grows: false,
+            mirrored: None,
             id: TopicId(id(*n)),
             name: name.to_string(),
             partitions: vec![partition; *partitions],

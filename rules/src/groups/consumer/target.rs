@@ -43,6 +43,11 @@ impl Topics {
         self.0.topic(name).filter(|t| !t.is_closed()).map(|t| (t.id.0, t.partitions.len() as i32))
     }
 
+    /// When a mirror took the topic over, if one did.
+    pub fn adopted_ms(&self, name: &str) -> Option<i64> {
+        Some(self.0.topic(name)?.mirrored.as_ref()?.adopted_ms).filter(|ms| *ms > 0)
+    }
+
     pub fn name(&self, id: Uuid) -> Option<&str> {
         self.0.topics.get(&TopicId(id)).filter(|t| !t.is_closed()).map(|t| t.name.as_str())
     }

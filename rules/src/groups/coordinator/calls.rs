@@ -43,6 +43,13 @@ pub struct CommitRequest {
     pub items: Vec<CommitItem>,
 }
 
+impl CommitRequest {
+    /// Whether a mirror has sent it.
+    pub fn is_copied(&self) -> bool {
+        self.items.first().is_some_and(|item| item.leader_epoch == crate::groups::offsets::COPIED_EPOCH)
+    }
+}
+
 /// A group for DescribeGroups and ListGroups.
 #[derive(Debug, Clone)]
 pub struct GroupView {

@@ -713,7 +713,8 @@ fn a_commit_that_a_heartbeat_overtook_counts_for_partitions_that_the_member_has_
     for (n, name) in [(1, "t"), (2, "u")] {
         let id = protocol::ids::TopicId(protocol::Uuid([n; 16]));
         let partitions = vec![metadata::Partition::new(&[protocol::ids::BrokerId(1)])];
-        let topic = metadata::Topic { grows: false, id, name: name.into(), partitions, number: 0 };
+        let topic =
+            metadata::Topic { grows: false, mirrored: None, id, name: name.into(), partitions, number: 0 };
         image.names.insert(name.into(), id);
         image.topics.insert(id, std::sync::Arc::new(topic));
     }

@@ -12,6 +12,7 @@
 pub mod calls;
 mod consumer;
 mod consumer_records;
+mod copied;
 mod memory;
 pub mod records;
 mod removal;
@@ -451,7 +452,7 @@ impl<T> Coordinator<T> {
         });
     }
 
-    fn commit(&mut self, now: Now, group: &str, r: CommitRequest, token: T, out: &mut Effects<T>) {
+    fn commit(&mut self, now: Now, group: &str, mut r: CommitRequest, token: T, out: &mut Effects<T>) {
         if self.is_lost(group) {
             return out.push(code(token, ErrorCode::COORDINATOR_NOT_AVAILABLE));
         }
@@ -462,6 +463,7 @@ impl<T> Coordinator<T> {
             return out.push(code(token, unknown));
         }
         let checked = match modern {
+            _ if r.is_copied() => self.keep_replaceable(now, group, &mut r.items),
             Some(m) => m.check_commit(&self.topics, &r, false),
             None => {
                 let g = self.group_mut(group, now);

@@ -44,8 +44,8 @@ pub fn router(names: Names) -> Router {
     super::routes::router(&ROUTES).route_layer(axum::middleware::from_fn_with_state(names, check_stranger))
 }
 
-/// Without a login, imports are changed only where the console allows changes.
-async fn check_stranger(
+/// Without a login, imports and mirrors are changed only where the console allows changes.
+pub(super) async fn check_stranger(
     State(names): State<Names>,
     Extension(caller): Extension<Caller>,
     request: Request,

@@ -9,6 +9,8 @@
 use crate::cluster::status::Status;
 use crate::cluster::troubles;
 use crate::import::{ImportState, ImportStatus};
+use crate::mirror::Mirrors;
+use crate::mirror::status::{TopicProgress, missed};
 use crate::sql::{Sql, State};
 use lake::jobs::publish::CatalogKind;
 use lake::jobs::publish::status::lag_ms;
@@ -21,6 +23,7 @@ use lipno_broker::lake::space;
 use lipno_broker::metrics::table::{self, Metric};
 use lipno_broker::replicas::Dir;
 use lipno_broker::topics::TopicEntry;
+use metadata::{MirrorStage, MirroredTopic};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use storage::dir::Trouble;
@@ -229,6 +232,32 @@ pub(crate) fn imports(out: &mut String, imports: &[ImportStatus]) {
     for import in imports {
         table::IMPORT_FAILING.line(out, &[&import.name], u8::from(import.state == ImportState::Failing));
     }
+}
+
+pub(crate) fn mirrors(out: &mut String, broker: &Broker, mirrors: &Mirrors) {
+    let image = broker.metadata.image();
+    let reports = mirrors.here();
+    let topics = image.mirrors.keys().flat_map(|name| image.topics_of_mirror(name));
+    let topics = Vec::from_iter(topics.filter(|(topic, _)| topic.mirrored_by().is_some()));
+
+    let mut write =
+        |metric: &table::Metric, value: &dyn Fn(&MirroredTopic, Option<&TopicProgress>) -> Option<f64>| {
+            metric.begin(out);
+            for (topic, mirrored) in &topics {
+                let progress =
+                    reports.get(&mirrored.mirror).and_then(|report| report.topics.get(&topic.name));
+                if let Some(value) = value(mirrored, progress) {
+                    metric.line(out, &[&mirrored.mirror, &topic.name], value);
+                }
+            }
+        };
+    write(&table::MIRROR_LAG, &|_, progress| Some(progress?.lag? as f64));
+    write(&table::MIRROR_LAG_SECONDS, &|_, progress| Some(progress?.lag_ms? as f64 / 1000.0));
+    write(&table::MIRROR_MISSED, &|mirrored, _| Some(missed(mirrored) as f64));
+    write(&table::MIRROR_FAILING, &|mirrored, progress| {
+        let is_stopped = matches!(mirrored.stage, MirrorStage::Stopped(_));
+        Some(u8::from(is_stopped || progress.is_some_and(|progress| progress.trouble.is_some())).into())
+    });
 }
 
 /// How far the groups that are coordinated here are behind, in the partitions that have a replica here.

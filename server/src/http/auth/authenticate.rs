@@ -4,13 +4,13 @@
 //! Invariants:
 //! - Each request is checked anew, so a new password or a revoked certificate takes effect at once.
 //! - Where a login is required, only routes that need nothing are reached without one, whatever the path.
-//! - A broker without logins and ACLs does not read `Authorization`, but for the owner's pass on Kafka requests and imports.
+//! - A broker without logins and ACLs does not read `Authorization`, but for the owner's pass on Kafka requests, imports and mirrors.
 //!
 //! Mounted before every route, to which it gives a `Caller`.
 
 use super::oauth;
 use super::rights::{Caller, Refusal};
-use crate::http::api::{catalog, imports, kafka};
+use crate::http::api::{catalog, imports, kafka, mirrors};
 use crate::http::console::{self, pages, session};
 use crate::http::listener::connection::ConnectionInfo;
 use crate::http::private::Beside;
@@ -209,7 +209,8 @@ impl Authenticator {
         // The owner's commands must get through, also where a port without logins is shut to strangers.
         let has_pass = given(&head.headers, "Bearer").is_some_and(|text| text.starts_with(tokens::PASS));
         let path = head.uri.path();
-        let is_owners_command = has_pass && (path == kafka::REQUEST || path.starts_with(imports::IMPORTS));
+        let is_of_a_job = [imports::IMPORTS, mirrors::MIRRORS].iter().any(|start| path.starts_with(start));
+        let is_owners_command = has_pass && (path == kafka::REQUEST || is_of_a_job);
         let login = match named.filter(|principal| *principal != "User:ANONYMOUS") {
             _ if !is_watched(&self.broker) && !is_owners_command => None,
             Some(principal) => Some(Login {
