@@ -321,6 +321,25 @@ type Import = {
 };
 type NotedFile = { file: string; why: string };
 
+type Mirror = {
+  name: string;
+  settings: { from: string };
+  is_paused: boolean;
+  error: string | null;
+  warnings: string[];
+  topics: MirroredTopic[];
+};
+type MirroredTopic = {
+  topic: string;
+  state: "following" | "failing" | "paused" | "stopped" | "promoting" | "promoted";
+  error: string | null;
+  copied: number | null;
+  lag: number | null;
+  lag_ms: number | null;
+  missed: number;
+  warnings: string[];
+};
+
 type User = { name: string; mechanisms: string[]; is_super_user: boolean };
 type Acl = {
   kind: string;

@@ -54,6 +54,7 @@ fn matrix() -> Vec<(&'static str, &'static str, Vec<(Op, On<'static>)>, u16)> {
         ("GET sql", "", vec![], 400),
         ("POST sql", r#"{"sql":""}"#, vec![], 503),
         ("GET imports", "", cluster(Op::Describe), 200),
+        ("GET mirrors", "", cluster(Op::Describe), 200),
         ("GET brokers", "", cluster(Op::Describe), 200),
         ("GET rebalance", "", cluster(Op::Describe), 200),
         ("POST rebalance", "", cluster(Op::Alter), 200),

@@ -39,6 +39,7 @@ static FILES: &[(&str, &[u8])] = files![
     "pages/imports.js",
     "pages/message.js",
     "pages/messages.js",
+    "pages/mirrors.js",
     "pages/overview.js",
     "pages/queries.js",
     "pages/reset.js",

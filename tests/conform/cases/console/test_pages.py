@@ -21,7 +21,7 @@ from cases.support.cluster import Cluster
 from cases.support.context import Context
 from cases.support.secured import Secured, secured
 from cases.support.tools import GROUPS, OFFSETS, TOPICS
-from cases.support.topics import create, send, wait_for_lake
+from cases.support.topics import create, delete, send, wait_for_lake
 
 SETTINGS = ["lake.commit.interval.ms=300", "group.initial.rebalance.delay.ms=0"]
 
@@ -259,6 +259,30 @@ def import_of_a_folder(context: Context, c: Console, broker: Broker, drop: Path)
     c.says("line 3")
     c.says("left out 1 line above the table")
     c.inspect("imports")
+
+
+@pytest.mark.case("console: mirrors show their topics, and why one has stopped")
+@pytest.mark.needs(*NEEDS)
+def test_mirrors(context: Context) -> None:
+    settings = [*SETTINGS, "mirror.sync.interval.ms=200"]
+    source = Broker(context.binary, context.work / "source")
+
+    with source, Broker(context.binary, context.work / "broker", settings) as broker, browser(context) as b:
+        c = b.console(broker)
+        c.click("Mirrors")
+        c.says("No mirrors")
+
+        for topic in ("gone", "orders"):
+            create(source.bootstrap, topic)
+            send(source.bootstrap, topic, [b"1"])
+        Lipno.at(context, broker)("mirror", "add", "old", "--from", source.bootstrap)
+        following = [["gone", "following", "100%", "0"], ["orders", "following", "100%", "0"]]
+        c.lists("Topics of old", [0, 1, 2, 3], following)
+
+        delete(source.bootstrap, "gone")
+        c.lists("Topics of old", [0, 1], [["gone", "stopped"], ["orders", "following"]])
+        c.says("delete the topic here to copy it anew")
+        c.inspect("mirrors")
 
 
 @pytest.mark.case("console: a dropped file becomes a table; cold and state and partitioned tables are created")
