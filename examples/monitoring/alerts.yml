@@ -240,6 +240,26 @@ groups:
         annotations:
           summary: "The import {{ $labels.import }} stands still, or has refused a file: run lipno import status"
           runbook: docs/operate/troubleshoot.md#imports
+      - alert: LipnoMirrorFails
+        expr: max by (job, mirror, topic) (lipno_mirror_failing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} does not copy {{ $labels.topic }}: run lipno mirror status"
+          runbook: docs/operate/troubleshoot.md#mirrors
+      - alert: LipnoMirrorLags
+        expr: max by (job, mirror, topic) (lipno_mirror_lag_seconds) > 300
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} is over five minutes behind in {{ $labels.topic }}"
+          runbook: docs/operate/troubleshoot.md#mirrors
+      - alert: LipnoMirrorMissedRecords
+        expr: max by (job, mirror, topic) (delta(lipno_mirror_missed_offsets_total[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The source of {{ $labels.mirror }} has deleted records of {{ $labels.topic }} before they were copied"
+          runbook: docs/operate/troubleshoot.md#mirrors
       - alert: LipnoCertificateExpires
         expr: lipno_tls_expiry_seconds < 7 * 86400
         for: 1m

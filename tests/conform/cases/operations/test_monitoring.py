@@ -14,11 +14,13 @@ import yaml
 from confluent_kafka import ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from cases.support.broker import wait_for
+from cases.commands.program import Lipno
+from cases.support.broker import Broker, wait_for
 from cases.support.cluster import Cluster
 from cases.support.context import Context
 from cases.support.paths import ROOT
 from cases.support.prometheus import prometheus
+from cases.support.topics import create
 
 FOLDER = ROOT / "examples/monitoring"
 # Prometheus gives these to every series.
@@ -64,7 +66,7 @@ def lacking(query: str, text: str, series: dict[str, set[str]]) -> set[str]:
 
 @contextlib.contextmanager
 def used_cluster(context: Context) -> Iterator[Cluster]:
-    """Three brokers with a listener for TLS, a topic with a table and a state table, a group, and an import."""
+    """Three brokers with a listener for TLS, a topic with a table and a state table, a group, an import, and a mirror."""
     pem = context.work / "broker.pem"
     make = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "365"]
     names = ["-subj", "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1"]
@@ -74,8 +76,10 @@ def used_cluster(context: Context) -> Iterator[Cluster]:
     inbox = context.work.absolute() / "inbox"
     inbox.mkdir()
     settings = [*tls, "lake.commit.interval.ms=500", "offsets.topic.num.partitions=3", f"import.sources={inbox}"]
-    cluster = Cluster(context.binary, context.work, settings)
-    try:
+    with Broker(context.binary, context.work / "source") as source, Cluster(context.binary, context.work, settings) as cluster:
+        create(source.bootstrap, "copied")
+        Lipno.at(context, cluster.brokers[0])("mirror", "add", "old", "--from", source.bootstrap)
+
         config = {"bootstrap.servers": cluster.bootstrap, "log_level": 0}
         admin, producer = AdminClient(config), Producer(config)
         admin.create_topics([NewTopic("orders", 1, 3, config={"lake.latest": "true"})])["orders"].result(30)
@@ -88,8 +92,6 @@ def used_cluster(context: Context) -> Iterator[Cluster]:
         done = subprocess.run([context.binary, *add], capture_output=True, text=True, timeout=100)
         assert done.returncode == 0, done.stdout + done.stderr
         yield cluster
-    finally:
-        cluster.kill()
 
 
 @pytest.mark.case("monitoring: a cluster exports every metric and label of the alerts and the dashboard")
