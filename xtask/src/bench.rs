@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The files of benches/results.
-const SUITES: [&str; 19] = [
+const SUITES: [&str; 20] = [
     "broker",
     "scale",
     "cluster",
@@ -29,6 +29,7 @@ const SUITES: [&str; 19] = [
     "arranged",
     "sql",
     "commands",
+    "mirrors",
 ];
 
 /// Builds the broker alone, because together with the load generator its dependencies would get other features.

@@ -206,6 +206,7 @@ fn java_tools(conform: &Path, full: bool) -> Result<Tools, String> {
     let mut tools = Tools::from([("java", "java".into()), ("jars", kafka), ("classes", classes)]);
     let mut poms = vec![
         ("old_jars", "clients-3.9.xml"),
+        ("newest_jars", "../../benches/peers/kafka/pom.xml"),
         ("rest_catalog_jars", "rest-catalog.xml"),
         ("jdbc_jars", "jdbc.xml"),
         ("debezium_jars", "../../examples/debezium/pom.xml"),
@@ -214,7 +215,7 @@ fn java_tools(conform: &Path, full: bool) -> Result<Tools, String> {
     ];
 
     if full {
-        poms.push(("glue_jars", "glue-serde.xml"));
+        poms.extend([("glue_jars", "glue-serde.xml"), ("oldest_jars", "kafka-2.8.xml")]);
         poms.extend([("mongodb_jars", "debezium-mongodb.xml"), ("maxwell_jars", "maxwell.xml")]);
         poms.extend([("spark_jars", "spark.xml"), ("old_spark_jars", "spark-3.5.xml")]);
         match java_25() {

@@ -59,6 +59,7 @@ const SUITES: &[RandomSuite] = &[
     suite("lake-cluster", Slice::Clients("lake cluster: killed")),
     suite("lake-values", Slice::Clients("lake random:")),
     suite("import-kills", Slice::Clients("imports: kills")),
+    suite("mirror-kills", Slice::Clients("mirrors: kills")),
     suite("glue-kills", Slice::Clients("glue: owners")),
     suite("schemas", Slice::Clients("random Avro and Protobuf")),
     suite("debezium", Slice::Clients("latest: equals PostgreSQL")),

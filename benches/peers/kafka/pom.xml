@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- The jars of Apache Kafka's server, for `cargo xtask compare`. -->
+  <!-- The jars of Apache Kafka's server, for `cargo xtask compare` and as a source of mirrors. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>peers</groupId>
   <artifactId>kafka</artifactId>
@@ -20,4 +20,9 @@
       <version>2.25.4</version>
     </dependency>
   </dependencies>
+  <build>
+    <plugins>
+      <plugin><groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.8.1</version></plugin>
+    </plugins>
+  </build>
 </project>

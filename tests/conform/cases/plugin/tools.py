@@ -46,6 +46,8 @@ def installed() -> dict[str, Any]:
         **{name: path(name) for name in PATHS},
         "java_command": java and java_command(java, path("jars"), path("classes")),
         "old_java_command": java and java_command(java, path("old_jars"), path("classes")),
+        "newest_java_command": java and java_command(java, path("newest_jars"), path("classes")),
+        "oldest_java_command": path("oldest_jars") and java_command(java, path("oldest_jars"), path("classes")),
         "rest_catalog_command": java and rest_catalog_command(java, path("rest_catalog_jars")),
         "spark_command": path("spark_jars") and spark_command(java, path("spark_jars"), sources),
         "old_spark_command": path("old_spark_jars") and spark_command(java, path("old_spark_jars"), sources),

@@ -1,0 +1,1 @@
+"""Mirrors: Lipno follows Apache Kafka and another Lipno, and takes their topics over."""
