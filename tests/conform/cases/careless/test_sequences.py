@@ -21,6 +21,7 @@ from cases.careless import advice
 from cases.careless.day import Day, Setup
 from cases.careless.judge import BrokenRule
 from cases.careless.lakes import Buckets
+from cases.careless.mirrors import MIRROR_MISTAKES
 from cases.careless.mistakes import MISTAKES
 from cases.support import s3
 from cases.support.context import Context
@@ -96,18 +97,31 @@ def seeds_of(context: Context) -> Sequence[int]:
     return range(start, start + (COUNT or (300 if context.full else 1)))
 
 
-@pytest.mark.case("careless: no sequence of mistakes loses a record")
-@pytest.mark.needs("minio")
-@pytest.mark.limit(600 + 60 * COUNT, full=7200 + 60 * COUNT)
-def test_sequences(context: Context) -> None:
+def run_all(context: Context, seeds: Sequence[int], mistakes: Callable[[int], list[Mistake]]) -> None:
     jobs = int(os.environ.get("CARELESS_JOBS", "6" if context.full else "2"))
     with s3.minio(context) as minio, ThreadPoolExecutor(jobs) as pool:
         setup = Setup(context.binary, Buckets(minio))
-        outcomes = list(pool.map(lambda seed: run_sequence(setup, seed, mistakes_of(seed), context.work), seeds_of(context)))
+        outcomes = list(pool.map(lambda seed: run_sequence(setup, seed, mistakes(seed), context.work), seeds))
 
     failed = [str(outcome) for outcome in outcomes if outcome.error]
     assert not failed, f"{len(failed)} of {len(outcomes)} sequences:\n" + "\n".join(failed)
     context.note(f"{len(outcomes)} sequences, {sum(outcome.records for outcome in outcomes):,} records")
+
+
+@pytest.mark.case("careless: no sequence of mistakes loses a record")
+@pytest.mark.needs("minio")
+@pytest.mark.limit(600 + 60 * COUNT, full=7200 + 60 * COUNT)
+def test_sequences(context: Context) -> None:
+    run_all(context, seeds_of(context), mistakes_of)
+
+
+@pytest.mark.case("careless: no sequence of mistakes with mirrors mixes or loses records")
+@pytest.mark.needs("minio")
+@pytest.mark.limit(600, full=1800)
+def test_mirrors(context: Context) -> None:
+    first = context.seed(0)
+    seeds = range(first, first + len(MIRROR_MISTAKES) * (5 if context.full else 1))
+    run_all(context, seeds, lambda seed: [MIRROR_MISTAKES[seed % len(MIRROR_MISTAKES)]])
 
 
 @pytest.mark.case("careless: the wrong rule {rule} is found")
