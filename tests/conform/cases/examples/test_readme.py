@@ -56,3 +56,16 @@ def test_flights(context):
     args = ["--bootstrap", context.bootstrap, "--http", context.http, "--topic", "flights_sample"]
     out = run(python_of(context, "flights"), "-m", "flights", *args, "--sample", "50", cwd=ROOT / "examples/flights")
     assert "flights  mean departure delay" in out and "each once, in order" in out, out
+
+
+@pytest.mark.case("examples: a mirror of Kafka with the flights, a query and a promotion")
+@pytest.mark.needs("java")
+@pytest.mark.limit(600)
+@pytest.mark.full
+def test_mirror(context: Context) -> None:
+    command = [str(ROOT / "examples/mirror/run"), "--lipno", context.binary]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=500)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+    for wanted in ("336776 records are the same", "gives the same rows", "goes on at Lipno with offset 1000."):
+        assert wanted in done.stdout, done.stdout
