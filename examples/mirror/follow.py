@@ -51,8 +51,9 @@ def start_kafka(running: contextlib.ExitStack, folder: Path) -> str:
     while True:
         if kafka.poll() is not None:
             sys.exit(f"Kafka did not start:\n{log.read_text()}")
-        with contextlib.suppress(ConnectionError), socket.create_connection(("127.0.0.1", port)):
-            return f"127.0.0.1:{port}"
+        with socket.socket() as probe:
+            if probe.connect_ex(("127.0.0.1", port)) == 0:
+                return f"127.0.0.1:{port}"
         time.sleep(0.5)
 
 
@@ -92,7 +93,7 @@ def consume(bootstrap: str, count: int) -> list[int | None]:
     """The group `dashboard` reads on from its committed offset, and commits. Returns the offsets that it has read."""
     settings = {"group.id": "dashboard", "auto.offset.reset": "earliest", "enable.auto.commit": False}
     with contextlib.closing(Consumer({"bootstrap.servers": bootstrap, **settings})) as consumer:
-        consumer.assign([TopicPartition(TOPIC, 0)])
+        consumer.subscribe([TOPIC])
         messages = consumer.consume(count, 120)
         consumer.commit(messages[-1], asynchronous=False)
         return [message.offset() for message in messages]

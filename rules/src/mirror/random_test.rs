@@ -101,6 +101,12 @@ impl World {
         }
     }
 
+    fn elect_uncleanly(&mut self, lost_batches: usize) {
+        self.source.truncate(lost_batches);
+        self.has_diverged |= self.source.end < self.log_end();
+        self.copy.lose_contact();
+    }
+
     fn step(&mut self) {
         let producer = self.below(3) as i64;
         let count = 1 + self.below(4) as usize;
@@ -114,10 +120,18 @@ impl World {
                 let stable = self.source.last_stable() - self.source.start;
                 self.source.start += self.below(stable as u64 + 1) as i64;
             }
-            61 => {
-                self.source.truncate(count);
-                self.has_diverged |= self.source.end < self.log_end();
-                self.copy.lose_contact();
+            61 => self.elect_uncleanly(count),
+            // The worst election: it loses what was just copied, and the source grows again before the next fetch.
+            62 if count == 1 => {
+                (1..3).for_each(|producer| self.source.end_transaction(producer, true));
+                self.source.produce(0, 1, Codec::None);
+                (0..3).for_each(|_| self.fetch(50, false));
+
+                self.elect_uncleanly(1);
+                if producer > 0 {
+                    self.source.end_transaction(producer, true);
+                }
+                self.source.produce(0, 2, Codec::None);
             }
             62..66 => self.fetch(count, true),
             _ => self.fetch(count - 1, false),

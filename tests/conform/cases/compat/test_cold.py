@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from cases.compat import compat_cold_world as world
+from cases.compat import compat_mirror
 from cases.compat.compat_cold_world import czech_files
 from cases.support import compat, compat_world, engines, sql
 from cases.support.broker import Broker
@@ -24,6 +25,7 @@ from cases.support.topics import alter, send, wait_for_lake
 
 WITHOUT_REPAIR = ("b4b8c98a",)
 WITHOUT_MERGING = (*WITHOUT_REPAIR, "64d66610")
+WITHOUT_MIRROR = (*WITHOUT_MERGING, "3adadc2b", "22652bc9")
 NEXT_TRIP = {**world.TRIPS[1], "n": 6001, "country": "CZ"}
 
 
@@ -183,6 +185,8 @@ def test_tables(context: Context, name: str, how: str) -> None:
         if name not in WITHOUT_MERGING:
             check_merged(broker)
         check_schemas(broker)
+        if name not in WITHOUT_MIRROR:
+            compat_mirror.check(context, broker, Path(f"/tmp/lipno-{name}"))
         for topic in world.RECORDS:
             assert broker.lake_command("verify", topic)["ok"], topic
         compat.ended(context, broker)

@@ -17,7 +17,7 @@ from confluent_kafka.admin import (
 
 from cases.commands.program import Lipno
 from cases.mirrors import sources
-from cases.mirrors.mirroring import QUICK, Proxy, commit, committed, seen, wait_copied, whole
+from cases.mirrors.mirroring import QUICK, Proxy, commit, committed, ends, seen, status, wait_copied, whole
 from cases.support import schemas
 from cases.support.broker import Broker, wait_for
 from cases.support.cluster import Cluster
@@ -49,10 +49,10 @@ def group_offsets(context: Context, env: dict[str, str]) -> None:
         Lipno.at(context, target)("mirror", "add", "m", "--from", source.bootstrap)
         wait_copied(source.bootstrap, target.bootstrap, "orders")
 
+        commit(source.bootstrap, "too-far", "orders", 500)
         consumer = Consumer({"bootstrap.servers": source.bootstrap, "group.id": "reader", "enable.auto.commit": False})
         consumer.commit(offsets=[TopicPartition("orders", 0, 4, leader_epoch=0)], asynchronous=False)
         consumer.close()
-        commit(source.bootstrap, "too-far", "orders", 500)
 
         for group, offset in [("reader", 4), ("too-far", 10)]:
             wait_for(group, lambda group=group: committed(target.bootstrap, group, "orders").offset >= 0)
@@ -122,7 +122,12 @@ def lost_records(context: Context, env: dict[str, str]) -> None:
         leader.kill()
         follower.start()
 
-        copy_more(third.bootstrap)
+        def is_settled() -> bool:
+            has_stopped = status(Lipno.at(context, third))["orders"]["state"] == "stopped"
+            return has_stopped or ends(third.bootstrap, "orders") == [30]
+
+        send(source.bootstrap, "orders", itertools.islice(numbers, 10))
+        wait_for("the rest of the copy", is_settled)
         leader.start()
         cluster.wait_whole()
         require(seen(cluster.bootstrap, "orders"), seen(source.bootstrap, "orders"))

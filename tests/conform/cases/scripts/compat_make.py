@@ -19,6 +19,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from cases.compat import compat_cold_world as cold_world
+from cases.compat import compat_mirror
 from cases.compat.compat_cold_world import czech_files
 from cases.support import compat_world as world
 from cases.support import private_tmp, sql
@@ -27,6 +28,7 @@ from cases.support.clients import confluent
 from cases.support.cold import wait_released
 from cases.support.compat import FOLDERS, Opened
 from cases.support.compat_cluster import Three, check_audit
+from cases.support.context import Context
 from cases.support.latest import MERGING, apply
 from cases.support.records import CODECS
 from cases.support.schemas import expect, register, status
@@ -195,6 +197,9 @@ def make_with_saves(binary: Path, root: Path, settings: list[str]) -> None:
         write_cold_tables(broker)
         write_merged(broker)
         write_views(broker)
+        if has_command(binary, "mirror", "add"):
+            values = {"binary": binary, "work": broker.folder, "lake": lake, "full": False}
+            compat_mirror.write(Context(values | {"bootstrap": broker.bootstrap, "http": broker.http}), broker, root)
         write(broker, 1)
         producer = transactions(broker)
         wait_for_rows(broker)
