@@ -25,7 +25,7 @@ mod source_test;
 pub use batches::{AnswerFault, skips};
 pub use comparison::{Comparison, OwnTail, RecordMark};
 pub use copy::{AnswerKind, CopyStep, OwnLog, PartitionCopy, SourceBounds, SourceEnds};
-pub use pace::Pace;
+pub use pace::{Pace, QuotaFit};
 pub use stillness::{PromotionEnds, STILL_MS, Stillness};
 pub use verification::{Side, Verdict, Verification};
 

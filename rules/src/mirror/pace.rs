@@ -4,6 +4,7 @@
 const SAVED_MS: i64 = 250;
 const ANSWER_BYTES_MIN: u64 = 16 << 10;
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
+const QUOTA_FELT_MS: i64 = 30_000;
 
 #[derive(Debug)]
 pub struct Pace {
@@ -33,9 +34,57 @@ impl Pace {
     }
 }
 
+/// How much one source's broker is asked for. A quota empties each answer that is larger than what its window has left.
+#[derive(Clone, Copy, Debug)]
+pub struct QuotaFit {
+    bytes: i32,
+    throttled_ms: Option<i64>,
+}
+
+impl Default for QuotaFit {
+    fn default() -> QuotaFit {
+        QuotaFit { bytes: ANSWER_BYTES_MAX as i32, throttled_ms: None }
+    }
+}
+
+impl QuotaFit {
+    /// Limits a request that would ask for `wanted` bytes.
+    pub fn limit(&mut self, wanted: i32) -> i32 {
+        self.bytes = self.bytes.min(wanted);
+        self.bytes
+    }
+
+    pub fn answered(&mut self, now_ms: i64, is_throttled: bool) {
+        if is_throttled {
+            self.bytes = (self.bytes / 4).max(ANSWER_BYTES_MIN as i32);
+            self.throttled_ms = Some(now_ms);
+        } else {
+            self.bytes = self.bytes.saturating_add(self.bytes / 4);
+        }
+    }
+
+    /// Whether the quota has held an answer back of late.
+    pub fn is_felt(&self, now_ms: i64) -> bool {
+        self.throttled_ms.is_some_and(|then| now_ms - then < QUOTA_FELT_MS)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn answers_shrink_until_a_quota_lets_them_through_and_grow_without_one() {
+        let mut fit = QuotaFit::default();
+        for _ in 0..3 {
+            let is_too_large = fit.limit(8 << 20) > 1 << 20;
+            fit.answered(0, is_too_large);
+        }
+        assert!(fit.limit(8 << 20) < 1 << 20 && fit.is_felt(1));
+
+        (0..20).for_each(|_| fit.answered(QUOTA_FELT_MS, false));
+        assert!(fit.limit(8 << 20) == 8 << 20 && !fit.is_felt(QUOTA_FELT_MS));
+    }
 
     #[test]
     fn an_idle_hour_buys_no_burst() {

@@ -52,6 +52,12 @@ struct Uncommitted {
     bytes: usize,
 }
 
+/// Batches that have arrived before the log's next file was ready.
+struct WaitingBatches {
+    bytes: Vec<u8>,
+    records: u64,
+}
+
 pub struct LedPartition {
     topic: Arc<TopicEntry>,
     replica: Arc<Replica>,
@@ -66,6 +72,7 @@ pub struct LedPartition {
     /// When it last got records.
     served_ms: i64,
     trouble: Option<Trouble>,
+    waiting: Option<WaitingBatches>,
     uncommitted: VecDeque<Uncommitted>,
     uncommitted_bytes: usize,
 }
@@ -84,6 +91,7 @@ impl LedPartition {
             heard_ms: 0,
             served_ms: 0,
             trouble: None,
+            waiting: None,
             uncommitted: VecDeque::new(),
             uncommitted_bytes: 0,
         }
@@ -180,6 +188,8 @@ impl LedPartition {
             return Err(self.pause(now, PAUSE_MS, "its disk is nearly full"));
         }
 
+        self.append_waiting(now)?;
+
         let ends = self.replica.ends();
         while let Some(done) = self.uncommitted.pop_front_if(|append| append.end <= ends.high_watermark) {
             self.uncommitted_bytes -= done.bytes;
@@ -194,7 +204,8 @@ impl LedPartition {
         if let Some(to) = self.copy.skip_due(ends.log_end, &self.noted) {
             let mut skips = Vec::new();
             rules::mirror::skips(ends.log_end, to, self.epoch, &mut skips);
-            self.append(now, &skips)?;
+            self.check_file(now)?;
+            self.append(now, &skips, 0)?;
         }
 
         let log_end = self.log_end();
@@ -222,12 +233,25 @@ impl LedPartition {
         Ok(())
     }
 
-    /// The error is when to try again.
-    fn append(&mut self, now: Now, batches: &[u8]) -> Result<(), i64> {
-        if !self.replica.ready_or_wake(&Arc::default()) {
-            return Err(self.pause(now, MOMENT_MS, "its log has no file yet"));
+    /// The error is when to try again, as in the next two.
+    fn check_file(&mut self, now: Now) -> Result<(), i64> {
+        match self.replica.ready_or_wake(&Arc::default()) {
+            true => Ok(()),
+            false => Err(self.pause(now, MOMENT_MS, "its log has no file yet")),
         }
+    }
 
+    pub fn append_waiting(&mut self, now: Now) -> Result<(), i64> {
+        if self.waiting.is_some() {
+            self.check_file(now)?;
+        }
+        let Some(waiting) = self.waiting.take() else { return Ok(()) };
+
+        self.trouble = None;
+        self.append(now, &waiting.bytes, waiting.records)
+    }
+
+    fn append(&mut self, now: Now, batches: &[u8], records: u64) -> Result<(), i64> {
         let appended =
             Batches::check(batches).and_then(|checked| self.replica.append_copies(now, self.epoch, checked));
         match appended {
@@ -243,6 +267,8 @@ impl LedPartition {
 
         self.uncommitted.push_back(Uncommitted { end: self.log_end(), bytes: batches.len() });
         self.uncommitted_bytes += batches.len();
+        metrics::add(&self.topic.counters.bytes_in, batches.len() as u64);
+        metrics::add(&self.topic.counters.records_in, records);
         Ok(())
     }
 
@@ -264,9 +290,10 @@ impl LedPartition {
 
         self.served_ms = now.mono_ms;
         context.pace.lock().spend(now.mono_ms, backlog_bytes);
-        if self.append(now, buffer).is_ok() {
-            metrics::add(&self.topic.counters.bytes_in, buffer.len() as u64);
-            metrics::add(&self.topic.counters.records_in, records);
+        match self.check_file(now) {
+            // After an error the partition pauses, and then asks for these batches again.
+            Ok(()) => self.append(now, buffer, records).unwrap_or(()),
+            Err(_) => self.waiting = Some(WaitingBatches { bytes: buffer.clone(), records }),
         }
         backlog_bytes > 0
     }

@@ -9,6 +9,7 @@ use protocol::Uuid;
 use protocol::message::k01_fetch::request::{FetchPartition, FetchTopic, ForgottenTopic};
 use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
 use rules::clock::Now;
+use rules::mirror::QuotaFit;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -35,6 +36,7 @@ pub struct Link {
     /// The session has a partition that is gone, or is asked for in another leader epoch.
     is_outdated: bool,
     free_ms: i64,
+    pub quota: QuotaFit,
 }
 
 /// Has a partition fetched from another leader or in another epoch, or not at all.
@@ -83,7 +85,7 @@ impl Link {
         let mut request = FetchRequest {
             max_wait_ms: due_ms.saturating_sub(now.mono_ms).clamp(WAIT_MS_MIN, WAIT_MS) as i32,
             min_bytes: 1,
-            max_bytes: answer_bytes,
+            max_bytes: self.quota.limit(answer_bytes),
             isolation_level: Isolation::Committed as i8,
             session_id: self.session_id,
             session_epoch: self.session_epoch,
@@ -118,6 +120,7 @@ impl Link {
     pub fn answered(&mut self, now: Now, answer: &FetchResponse) {
         self.is_busy = false;
         self.free_ms = now.mono_ms + i64::from(answer.throttle_time_ms).clamp(0, THROTTLE_MS_MAX);
+        self.quota.answered(now.mono_ms, answer.throttle_time_ms > 0);
 
         let has_session = answer.session_id != 0;
         self.session_id = answer.session_id;
@@ -128,6 +131,7 @@ impl Link {
         // The next request closes the old session, should the source still have it.
         *self = Link {
             session_id: self.session_id,
+            quota: self.quota,
             free_ms: now.mono_ms + PAUSE_AFTER_FAILURE_MS,
             ..Link::default()
         };

@@ -179,9 +179,16 @@ impl Copier {
             dirs.map(|dir| dir.path.clone()).filter(|path| space::must_pause(path, least_percent)).collect();
 
         let mut progress = BTreeMap::<TopicId, TopicProgress>::new();
-        for (id, led) in &self.partitions {
+        for (id, led) in &mut self.partitions {
+            // Its link may be held back for long. After an error it has noted the trouble, and is tried again.
+            led.append_waiting(now).ok();
             led.follow_start(&self.image);
-            let own = led.progress(now);
+
+            let mut own = led.progress(now);
+            let link = led.route.and_then(|route| self.links.get(&route.broker));
+            if link.is_some_and(|link| link.quota.is_felt(now.mono_ms)) && own.lag != Some(0) {
+                own.warning.get_or_insert_with(|| "the login's quota at the source slows the copy".into());
+            }
             progress.entry(id.topic).and_modify(|all| all.add(&own)).or_insert(own);
         }
 
