@@ -139,15 +139,18 @@ impl<'a> PartitionReader<'a> {
     async fn compare(
         &mut self,
         mirrored: &MirroredTopic,
-        is_compacted: bool,
+        is_compacted_here: bool,
         passes: u64,
     ) -> Result<(Verdict, i64), Interruption> {
+        let is_compacted = is_compacted_here || mirrored.is_source_compacted;
         let noted = mirrored.partition(self.place.partition);
-        let start = self
-            .bound(Side::Source, Bound::Start)
-            .await?
-            .max(self.bound(Side::Here, Bound::Start).await?)
-            .max(noted.start);
+        let own_start = self.bound(Side::Here, Bound::Start).await?;
+        let mut start = self.bound(Side::Source, Bound::Start).await?.max(noted.start);
+        // Where retention here stands in for compaction there, what it has deleted may be a key's newest record.
+        if is_compacted_here || !mirrored.is_source_compacted {
+            start = start.max(own_start);
+        }
+
         // Ours first: what is here by then was at the source before.
         let own_end = noted.end.unwrap_or(self.bound(Side::Here, Bound::End).await?);
         let source_end = self.bound(Side::Source, Bound::End).await?;
@@ -155,14 +158,9 @@ impl<'a> PartitionReader<'a> {
 
         let mut verdict = Verdict::default();
         for pass in 0..passes {
-            verdict.add(
-                self.pass(
-                    Verification::new(offsets.clone(), is_compacted, pass, passes),
-                    &offsets,
-                    is_compacted,
-                )
-                .await?,
-            );
+            let mut verification = Verification::new(offsets.clone(), is_compacted, pass, passes);
+            verification.reach(Side::Here, own_start.max(start));
+            verdict.add(self.pass(verification, &offsets, is_compacted).await?);
         }
         if source_end < own_end {
             let first_difference =
@@ -175,12 +173,12 @@ impl<'a> PartitionReader<'a> {
     async fn verify(
         &mut self,
         mirrored: &MirroredTopic,
-        is_compacted: bool,
+        is_compacted_here: bool,
     ) -> Result<(Verdict, i64), String> {
         let mut passes = 1;
         let mut starts = 1;
         loop {
-            match self.compare(mirrored, is_compacted, passes).await {
+            match self.compare(mirrored, is_compacted_here, passes).await {
                 Ok(done) => return Ok(done),
                 Err(Interruption::TooManyKeys) => passes *= 4,
                 Err(Interruption::StartMoved) if starts < STARTS_MAX => starts += 1,
@@ -212,7 +210,7 @@ async fn verify_topic(
         let place = TopicPartition::new(&topic.name, index);
         let mut reader =
             PartitionReader { context, own, place, consumer: Consumer::new(Isolation::Committed) };
-        let verified = reader.verify(mirrored, mirrored.is_source_compacted || is_compacted_here).await;
+        let verified = reader.verify(mirrored, is_compacted_here).await;
         let (verdict, uncompared) = verified.map_err(|why| format!("partition {index}: {why}"))?;
 
         all.records += verdict.records;

@@ -10,9 +10,11 @@ use lipno_broker::broker::Broker;
 use lipno_broker::config::topic;
 use lipno_broker::lake;
 use metadata::registry::TOPIC as SCHEMAS_TOPIC;
-use metadata::{Image, MirrorSettings, MirroredTopic, Topic, TopicChange};
+use metadata::{COLD_CONFIG, Image, MirrorSettings, MirroredTopic, Topic, TopicChange};
 use rules::mirror::choice::{self, ORIGIN_CONFIG, is_copied_config};
 use std::collections::{BTreeMap, BTreeSet};
+
+const POLICY: &str = "cleanup.policy";
 
 type Configs = BTreeMap<String, String>;
 
@@ -21,7 +23,7 @@ fn value_of<'a>(theirs: &'a [Config], name: &str) -> Option<&'a str> {
 }
 
 pub fn is_compacted(theirs: &[Config]) -> bool {
-    value_of(theirs, "cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+    value_of(theirs, POLICY).is_some_and(|policy| policy.contains("compact"))
 }
 
 pub fn tombstones_kept_ms(theirs: &[Config]) -> i64 {
@@ -63,15 +65,21 @@ impl TopicConfigs {
             topic::definition(key).is_some_and(|d| live.topic_defaults.value(d).0 == value)
         };
 
+        // A source that only compacts keeps its keys for ever, whatever its retention says.
+        let is_set_here = |key: &str| self.configs.contains_key(key) && !self.copied.contains(key);
+        let stays_uncompacted = self.configs.get(COLD_CONFIG).is_some_and(|value| value == "true")
+            || (is_set_here(POLICY) && self.configs.get(POLICY).is_some_and(|own| own.contains("delete")));
+        let keeps_all = stays_uncompacted && value_of(theirs, POLICY) == Some("compact");
+
         let mut wanted = BTreeMap::from_iter(self.copied.iter().map(|key| (key.clone(), None)));
         for config in theirs
             .iter()
             .filter(|config| is_copied_config(&config.name, config.source == ConfigSource::Topic))
         {
-            let is_set_here = self.configs.contains_key(&config.name) && !self.copied.contains(&config.name);
-            let value =
-                config.value.as_deref().map(str::trim).filter(|value| !is_default(&config.name, value));
-            wanted.extend((!is_set_here).then(|| (config.name.clone(), value)));
+            let is_limit = keeps_all && config.name.starts_with("retention.");
+            let value = if is_limit { Some("-1") } else { config.value.as_deref().map(str::trim) };
+            let value = value.filter(|value| !is_default(&config.name, value));
+            wanted.extend((!is_set_here(&config.name)).then(|| (config.name.clone(), value)));
         }
 
         let changes = Vec::from_iter(
@@ -115,11 +123,15 @@ pub fn first(
     theirs: &[Config],
     warnings: &mut Vec<String>,
 ) -> TopicConfigs {
-    let configs = match name {
+    let mut configs = match name {
         // It is the registry's store, and what was meant for the topics with data would harm it.
         SCHEMAS_TOPIC => [("lake.mode".into(), "off".into())].into(),
         _ => settings.topic_configs.clone(),
     };
+    // A cold topic cannot be compacted, and those who read a state need that.
+    if is_compacted(theirs) {
+        configs.retain(|key, _| key != COLD_CONFIG && !key.starts_with("local.retention."));
+    }
 
     let mut first = TopicConfigs { configs, copied: BTreeSet::new() };
     warnings.extend(first.follow(broker, name, None, theirs));

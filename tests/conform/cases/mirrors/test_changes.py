@@ -7,7 +7,7 @@ import time
 
 import pytest
 from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, ConfigResource, OffsetSpec
 
 from cases.commands.program import Lipno
 from cases.mirrors import mirroring, sources
@@ -16,7 +16,7 @@ from cases.support import cold, schemas
 from cases.support.broker import Broker, wait_for
 from cases.support.context import Context
 from cases.support.tools import has
-from cases.support.topics import create, delete, get, send, wait_for_lake
+from cases.support.topics import alter, create, delete, get, send, wait_for_lake
 
 
 def numbers(first: int, count: int, word: str = "n") -> list[bytes]:
@@ -197,9 +197,11 @@ def test_history(context: Context) -> None:
     ):
         create(source.bootstrap, "orders")
         send(source.bootstrap, "orders", numbers(0, 50))
+        commit(source.bootstrap, "early", "orders", 10)
         configs = [f"--topic-config={key.replace('_', '.')}={value}" for key, value in cold.COLD.items()]
         Lipno.at(context, target)("mirror", "add", "m", "--from", source.bootstrap, "--start", "latest", *configs)
         wait_copied(source.bootstrap, target.bootstrap, "orders")
+        wait_for("the warning", lambda: "early lie before the start" in Lipno.at(context, target)("mirror", "status"))
 
         producer = mirroring.transactional(source.bootstrap, "shop")
         mirroring.transaction(producer, "orders", numbers(50, 10), commits=True)
@@ -216,3 +218,32 @@ def test_history(context: Context) -> None:
         wait_copied(source.bootstrap, target.bootstrap, "orders")
         assert [record.value for record in seen(target.bootstrap, "orders")] == numbers(50, 20)
         wait_state(Lipno.at(context, target), "orders", "following", lag=0, missed=0)
+
+
+@pytest.mark.case("mirrors: the old keys of a compacted topic stay in a cold mirror and verify finds it if not")
+def test_compacted_beside_cold(context: Context) -> None:
+    settings = [*QUICK, *cold.QUICK]
+    with (
+        Broker(context.binary, context.work / "a", QUICK) as source,
+        Broker(context.binary, context.work / "b", settings) as target,
+    ):
+        lipno = Lipno.at(context, target)
+        admin = AdminClient({"bootstrap.servers": target.bootstrap})
+
+        def config(topic: str, name: str) -> str:
+            (described,) = admin.describe_configs([ConfigResource("topic", topic)]).values()
+            return str(described.result(30)[name].value)
+
+        create(source.bootstrap, "state", cleanup_policy="compact")
+        create(source.bootstrap, "later")
+        schemas.send_pairs(source.bootstrap, "state", [(b"a", b"1"), (b"b", b"2")])
+        lipno("mirror", "add", "m", "--from", source.bootstrap, "--topic-config", "remote.storage.enable=true")
+        wait_copied(source.bootstrap, target.bootstrap, "state", "later")
+        assert (config("state", "cleanup.policy"), config("later", "remote.storage.enable")) == ("compact", "true")
+
+        alter(source.bootstrap, "later", cleanup_policy="compact")
+        wait_for("endless retention", lambda: config("later", "retention.ms") == "-1")
+
+        alter(target.bootstrap, "state", cleanup_policy="delete", retention_ms="1")
+        wait_for("retention", lambda: ends(target.bootstrap, "state", OffsetSpec.earliest) == [2])
+        has(lipno("mirror", "verify", "m", "state", code=1), "state: DIFFERS in 2 places")
