@@ -271,12 +271,10 @@ fn row(mirror: &MirrorStatus, topic: &TopicStatus) -> Vec<String> {
 fn remarks(mirror: &MirrorStatus) -> Vec<String> {
     let name = &mirror.name;
     let state = if mirror.is_paused { "is paused" } else { "follows" };
-    let mut all = Vec::from_iter(
-        mirror
-            .topics
-            .is_empty()
-            .then(|| format!("{name} ({}) {state}, and has no topics yet", mirror.settings.from)),
-    );
+    let mut all =
+        Vec::from_iter(mirror.topics.is_empty().then(|| {
+            format!("{name} ({}) {state}, and has no topics that you may see", mirror.settings.from)
+        }));
     all.extend(mirror.error.iter().map(|why| format!("{name} fails: {why}")));
     all.extend(mirror.warnings.iter().map(|why| format!("{name} warns: {why}")));
 

@@ -131,6 +131,25 @@ fn check_topic_configs(broker: &Broker, settings: &MirrorSettings) -> Result<(),
     configs::check(broker, None, &settings.topic_configs).map_err(|why| format!("--topic-config: {why}"))
 }
 
+/// Whether some mirror copies the schemas of this cluster already.
+pub fn has_schemas_of(image: &Image, source_cluster: &str) -> bool {
+    let mirror = image.topic(SCHEMAS_TOPIC).and_then(|topic| image.mirrors.get(topic.mirrored_by()?));
+    mirror.is_some_and(|mirror| mirror.source_cluster == source_cluster)
+}
+
+/// A source lists no topic that the login may not describe, but refuses one that is asked for by name.
+async fn hidden_schemas(source: &Source) -> Result<Option<String>, String> {
+    let cluster = source.cluster(Some(&[SCHEMAS_TOPIC.into()]), false).await?;
+    let is_hidden = cluster.topics.values().any(|topic| topic.error == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+
+    Ok(is_hidden.then(|| {
+        format!(
+            "the login may not see {SCHEMAS_TOPIC}, so Avro and Protobuf records get no columns: grant Read and DescribeConfigs on \
+             it at the source, or give --no-schemas"
+        )
+    }))
+}
+
 /// Leaves out the topics whose names are taken here.
 fn sort_out(
     image: &Image,
@@ -145,6 +164,9 @@ fn sort_out(
             (_, None) => !settings.adopt || image.registry.topic == Some(own.id),
         })
     };
+    if has_schemas_of(image, &checked.source_cluster) && is_taken(&SCHEMAS_TOPIC.into()) {
+        checked.topics.retain(|topic| topic != SCHEMAS_TOPIC);
+    }
     let taken = Vec::from_iter(checked.topics.extract_if(.., |topic| is_taken(topic)));
 
     if taken.iter().any(|topic| topic == SCHEMAS_TOPIC) {
@@ -162,10 +184,6 @@ fn sort_out(
 }
 
 fn warnings(topics: &[String], group_trouble: Option<String>) -> impl Iterator<Item = String> {
-    let none = topics.iter().all(|topic| topic == SCHEMAS_TOPIC).then(|| {
-        "no topic is copied yet: none matches, or the login may not Describe it at the source".to_string()
-    });
-
     let of_connect =
         Vec::from_iter(topics.iter().filter(|name| name.contains("connect") && name.contains("config")));
     let passwords = (!of_connect.is_empty()).then(|| {
@@ -175,8 +193,8 @@ fn warnings(topics: &[String], group_trouble: Option<String>) -> impl Iterator<I
         )
     });
 
-    none.into_iter()
-        .chain(passwords)
+    passwords
+        .into_iter()
         .chain(group_trouble.map(|why| format!("the source's groups cannot be listed: {why}")))
 }
 
@@ -211,6 +229,14 @@ pub async fn check(
 
     let topics = cluster.topics.keys().filter(|topic| choice.takes_topic(topic)).cloned().collect();
     let mut checked = Checked { source_cluster: cluster.id.clone(), topics, warnings: Vec::new() };
+    if checked.topics.iter().all(|topic| topic == SCHEMAS_TOPIC) {
+        let why = "no topic is copied yet: none matches (join names with |), or the login may not Describe it at the source";
+        checked.warnings.push(why.into());
+    }
+    if !settings.no_schemas {
+        checked.warnings.extend(hidden_schemas(&source).await?);
+    }
+
     sort_out(&image, name, settings, &mut checked)?;
     check_topics(&image, &source, &cluster, &checked.topics).await?;
     if settings.acls {

@@ -123,8 +123,8 @@ impl Waiting<'_> {
         Ok(doubted.map(|(topic, _)| topic.clone()).collect())
     }
 
-    /// Returns a warning.
-    async fn prepare(&mut self, mirror: &Mirror) -> Result<Option<String>, String> {
+    /// Returns the warnings.
+    async fn prepare(&mut self, mirror: &Mirror) -> Result<Vec<String>, String> {
         let mut topics = self.until_still().await?;
 
         let doubted = self.without_tombstones(&topics).await?;
@@ -146,7 +146,7 @@ impl Waiting<'_> {
 
         // A producer may have written while the offsets were copied.
         self.look(&self.current()?).await?;
-        Ok(offsets.warning())
+        Ok(offsets.warnings().collect())
     }
 }
 
@@ -186,6 +186,22 @@ async fn late_records(context: &MirrorContext, promoted: &[String]) -> Result<Ve
     Ok(warnings)
 }
 
+/// Once both clusters give out schema ids, the records that still come from the source would be read with wrong schemas.
+fn check_schemas_last(image: &Image, mirror: &str, chosen: &[String]) -> Result<(), String> {
+    let copied = image.topics_of_mirror(mirror).filter(|(topic, _)| topic.mirrored_by().is_some());
+    let (going, staying): (Vec<_>, Vec<_>) =
+        copied.map(|(topic, _)| &topic.name).partition(|name| chosen.contains(name));
+    if staying.is_empty() || going.iter().all(|name| *name != registry::TOPIC) {
+        return Ok(());
+    }
+
+    Err(format!(
+        "promote {} last, because {} may still need new schemas of the source",
+        registry::TOPIC,
+        check::listed(&staying)
+    ))
+}
+
 /// Those of `topics` that are promoted already stay as they are.
 pub async fn promote(
     mirrors: &Mirrors,
@@ -209,6 +225,8 @@ pub async fn promote(
     if mirror.is_paused {
         return Err(format!("the mirror is paused. {FORCE}"));
     }
+
+    check_schemas_last(&broker.metadata.image(), name, &promoted)?;
 
     let context = mirrors.context(broker, name, mirror)?;
     let mut waiting = Waiting { mirrors, context: &context, own: own_client(broker), topics: waiting };

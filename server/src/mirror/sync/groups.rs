@@ -44,6 +44,11 @@ struct CopiedEnds<'a> {
 }
 
 impl CopiedEnds<'_> {
+    fn start_of(&self, place: &TopicPartition) -> i64 {
+        let mirrored = self.topics.get(place.topic.as_str()).and_then(|topic| topic.mirrored.as_ref());
+        mirrored.map_or(0, |mirrored| mirrored.partition(place.partition).start)
+    }
+
     /// `None` for a partition that is not copied.
     async fn of(&mut self, place: &TopicPartition) -> Result<Option<i64>, String> {
         let Some((&name, &topic)) = self.topics.get_key_value(place.topic.as_str()) else { return Ok(None) };
@@ -68,14 +73,24 @@ pub struct CopiedOffsets {
     renew_ms: i64,
     /// The groups of the last round that the source has listed, but whose offsets the login may not see.
     refused: Vec<String>,
+    /// Those with an offset below the start of its partition's copy.
+    early: Vec<String>,
 }
 
 impl CopiedOffsets {
-    pub fn warning(&self) -> Option<String> {
-        let names = Some(check::listed(&self.refused)).filter(|names| !names.is_empty())?;
-        Some(format!(
-            "the login lacks Describe on these groups, so their offsets are not copied: {names:.600}. --groups can leave them out"
-        ))
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let all = [
+            (
+                &self.refused,
+                "are not copied, because the login lacks Describe on them; --groups can leave them out",
+            ),
+            (
+                &self.early,
+                "lie before the start of the copy, so the records in between can be read only at the source",
+            ),
+        ];
+        let named = all.into_iter().filter(|(groups, _)| !groups.is_empty());
+        named.map(|(groups, why)| format!("the offsets of the groups {:.600} {why}", check::listed(groups)))
     }
 
     /// With `is_final`, it waits for the source's transactions that are about to change an offset.
@@ -106,10 +121,16 @@ impl CopiedOffsets {
         let mut former = std::mem::take(&mut self.groups);
         let mut failures = Vec::new();
         self.refused.clear();
+        self.early.clear();
         for name in Vec::from_iter(names) {
             let mut copied = former.remove(&name).unwrap_or_default();
             let followed = match within(CALL, offsets_at_source(context, &name, is_final)).await {
-                Ok(Some(theirs)) => follow_group(context, &name, theirs, &mut ends, &mut copied).await,
+                Ok(Some(theirs)) => {
+                    let is_early =
+                        theirs.iter().any(|(place, committed)| committed.offset < ends.start_of(place));
+                    self.early.extend(is_early.then(|| name.clone()));
+                    follow_group(context, &name, theirs, &mut ends, &mut copied).await
+                }
                 Ok(None) => {
                     self.refused.push(name);
                     continue;

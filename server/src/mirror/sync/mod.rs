@@ -200,13 +200,15 @@ impl Rounds {
         let topics = Vec::from_iter(topics.into_iter().map(|(topic, _)| topic));
         let copied = self.offsets.follow(context, &self.own, &round.choice, &topics, false).await;
         round.errors.extend(copied.err());
-        warnings.extend(self.offsets.warning());
+        warnings.extend(self.offsets.warnings());
 
         Ok((warnings, (!round.errors.is_empty()).then(|| check::listed(&round.errors))))
     }
 
     async fn run_round(&mut self) {
         let (mut warnings, error) = self.round().await.unwrap_or_else(|why| (Vec::new(), Some(why)));
+        warnings.sort();
+        warnings.dedup();
         let more = warnings.len().saturating_sub(WARNINGS_MAX);
         warnings.truncate(WARNINGS_MAX);
         warnings.extend((more > 0).then(|| format!("and {more} more warnings")));

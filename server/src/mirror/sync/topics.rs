@@ -78,6 +78,7 @@ impl Round<'_> {
                     wanted.push(name.clone());
                 }
                 Some(own) if self.has_promoted(own) => {}
+                Some(_) if name == SCHEMAS_TOPIC && check::has_schemas_of(&self.image, &self.cluster.id) => {}
                 Some(_) => taken.push(name),
             }
         }

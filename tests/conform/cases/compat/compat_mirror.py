@@ -44,7 +44,9 @@ def write(context: Context, broker: Broker, root: Path) -> None:
 
 def check(context: Context, broker: Broker, root: Path) -> None:
     lipno = Lipno.at(context, broker)
-    expect({topic: status["state"] for topic, status in mirroring.status(lipno).items()}, {"copied": "paused", "moved": "promoted"})
+    expect(
+        {topic: status["state"] for topic, status in mirroring.status(lipno).items()}, {"copied": "paused", "moved": "promoted"}
+    )
 
     with source_of(broker.binary, context.work, root) as source:
         lipno("mirror", "alter", "old", "--from", source.bootstrap)

@@ -34,7 +34,7 @@ from cases.support.certificates import Authority, openssl
 from cases.support.clients import confluent
 from cases.support.context import Context
 from cases.support.ports import free_port
-from cases.support.tools import has
+from cases.support.tools import CONFIGS, has
 from cases.support.topics import alter, create, send, wait_for_lake
 from cases.support.variants import variant
 
@@ -252,6 +252,7 @@ def test_logins(context: Context) -> None:
         has(ask("add", "SASL_SSL", scram | {"sasl.mechanism": "AWS_MSK_IAM"}, code=2), "mirror.aws.iam.enable")
         has(ask("add", "SSL", tls | {"security.protocol": "SSL"}, code=2), "client certificate")
 
+        has(ask("add", "SASL_SSL", scram, "--dry-run"), "no topic is copied yet", "may not see _schemas")
         allow(source, ResourceType.TOPIC, "*", AclOperation.DESCRIBE)
         has(ask("add", "SASL_SSL", scram, code=2), "lacks Read on _schemas, sales")
         allow(source, ResourceType.TOPIC, "*", AclOperation.READ)
@@ -261,6 +262,9 @@ def test_logins(context: Context) -> None:
         allow(source, ResourceType.BROKER, "kafka-cluster", AclOperation.DESCRIBE)
         ask("add", "SASL_SSL", scram, "--acls")
         wait_copied(source, broker.bootstrap, "sales")
+        has(lipno("mirror", "promote", "old", "_schemas", code=2), "promote _schemas last")
+        second = ["--from", source, "--topics", "other", "--dry-run"]
+        assert "_schemas" not in lipno("mirror", "add", "second", *second)
 
         time.sleep(3)
         sell(source, 2, "tip")
@@ -281,7 +285,29 @@ def test_logins(context: Context) -> None:
             wait_copied(source, broker.bootstrap, "sales")
 
         wait_state(lipno, "sales", "following", lag=0)
+        seen(source, "sales")
+        commit(source, "hidden", "sales", 1)
+        wait_for("the warning", lambda: "hidden are not copied, because the login lacks Describe" in lipno("mirror", "status"))
         assert PASSWORD not in lipno("mirror", "status", "--json")
         files = [path for path in broker.folder.rglob("*") if path.is_file()]
         assert not [path for path in files if PASSWORD.encode() in path.read_bytes()]
         assert len(Lipno(context, ["--data-dir", broker.data]).json("acl", "list")["acls"]) == 3
+
+
+@pytest.mark.case("mirrors: a backlog comes at the rate of a quota at the source")
+@pytest.mark.needs("java")
+@pytest.mark.limit(300)
+@pytest.mark.full
+def test_quota(context: Context) -> None:
+    with sources.kafka_behind(context, Proxy()) as source, Broker(context.binary, context.work / "b", QUICK) as broker:
+        quota = ["--entity-type", "clients", "--entity-name", "lipno-mirror", "--add-config", "consumer_byte_rate=300000"]
+        context.tool(CONFIGS, "--bootstrap-server", source, "--alter", *quota)
+        create(source, "slow", 4)
+        send(source, "slow", [b"x" * 1000] * 12_000, **{"batch.size": 16_000})
+
+        lipno = Lipno.at(context, broker)
+        began = time.monotonic()
+        lipno("mirror", "add", "old", "--from", source)
+        wait_for("the warning", lambda: "quota at the source slows" in lipno("mirror", "status"))
+        wait_for("the copy", lambda: sum(ends(broker.bootstrap, "slow")) == 12_000, 200)
+        context.note(f"12 MB at 0.3 MB/s took {time.monotonic() - began:.0f} s")
