@@ -2,20 +2,21 @@
 
 import json
 import re
+import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
 from confluent_kafka import Producer
 
 from cases.commands.program import Lipno
-from cases.mirrors import mirroring
-from cases.mirrors.mirroring import QUICK, wait_copied
-from cases.support import latest, published, sql
+from cases.mirrors import mirroring, sources
+from cases.mirrors.mirroring import QUICK, Proxy, wait_copied, wait_state, whole
+from cases.support import latest, published, registry, schemas, sql
 from cases.support.arranging import AT_ONCE, arranged
 from cases.support.broker import Broker
 from cases.support.context import Context
 from cases.support.lake_glue import with_glue
-from cases.support.topics import create, wait_for_lake
+from cases.support.topics import create, send, wait_for_lake
 
 DAYS = 20
 RECORDS_A_DAY = 10_000
@@ -77,3 +78,31 @@ def test_backlog_by_time(context: Context) -> None:
         query = "SELECT sum(n) FROM orders WHERE kafka_timestamp >= '2026-01-08' AND kafka_timestamp < '2026-01-09'"
         assert sql.one(connection, query) == sum(range(7 * RECORDS_A_DAY, 8 * RECORDS_A_DAY))
         assert RECORDS_A_DAY <= scanned_rows(connection, query) <= 5 * RECORDS_A_DAY
+
+
+@pytest.mark.case("mirrors: Avro rows are typed although their schema comes later")
+@pytest.mark.limit(240)
+def test_late_schema(context: Context) -> None:
+    proxy = Proxy()
+    # The checksum keeps the schema out, and no other record.
+    proxy.forge = lambda key, answer: whole(key, answer.replace(b"amount", b"amounT"))
+
+    with sources.lipno_behind(context, proxy) as source, Broker(context.binary, context.work / "b", QUICK) as target:
+        schema = schemas.record("Sale", amount="long")
+        key, value = registry.of_confluent("sales-value", 1, 1, json.dumps(schema))
+        create(source.bootstrap, "_schemas", cleanup_policy="compact")
+        schemas.send_pairs(source.bootstrap, "_schemas", [(json.dumps(key).encode(), json.dumps(value).encode())])
+        create(source.bootstrap, "sales")
+        send(source.bootstrap, "sales", [schemas.framed(1, schemas.avro(schema, {"amount": n})) for n in range(10)])
+
+        lipno = Lipno.at(context, target)
+        lipno("mirror", "add", "m", "--from", proxy.address)
+        wait_copied(source.bootstrap, target.bootstrap, "sales")
+        wait_state(lipno, "_schemas", "failing")
+        # Longer than a table waits for a registry that does not know an id.
+        time.sleep(70 if context.full else 0)
+
+        proxy.forge = whole
+        wait_copied(source.bootstrap, target.bootstrap, "_schemas")
+        schemas.settled(target, "sales")
+        assert schemas.select(target, "sales", "amount, kafka_error") == [(n, None) for n in range(10)]
