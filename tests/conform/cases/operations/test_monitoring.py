@@ -76,7 +76,10 @@ def used_cluster(context: Context) -> Iterator[Cluster]:
     inbox = context.work.absolute() / "inbox"
     inbox.mkdir()
     settings = [*tls, "lake.commit.interval.ms=500", "offsets.topic.num.partitions=3", f"import.sources={inbox}"]
-    with Broker(context.binary, context.work / "source") as source, Cluster(context.binary, context.work, settings) as cluster:
+    with Broker(context.binary, context.work / "source") as source, contextlib.ExitStack() as running:
+        cluster = Cluster(context.binary, context.work, settings)
+        running.callback(cluster.kill)
+
         create(source.bootstrap, "copied")
         Lipno.at(context, cluster.brokers[0])("mirror", "add", "old", "--from", source.bootstrap)
 

@@ -81,7 +81,8 @@ class Shell:
 
     def check_readme(self) -> None:
         """The README shows no output, but the record that it produces must come back."""
-        blocks = "".join(re.findall(r"```sh\n(.*?)```", README.read_text(), re.DOTALL))
+        # That of a mirror needs another cluster.
+        blocks = "".join(b for b in re.findall(r"```sh\n(.*?)```", README.read_text(), re.DOTALL) if "lipno mirror" not in b)
         commands = re.findall(r"^.*\blipno (?:produce|consume|sql) .*$", blocks, re.MULTILINE)
         outputs = [self.run(command) for command in commands]
         wanted = ["1 record was sent", "Czechia", "Czechia"]
