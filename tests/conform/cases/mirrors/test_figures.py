@@ -3,6 +3,7 @@
 import contextlib
 import json
 import random
+import re
 import statistics
 import subprocess
 import time
@@ -20,17 +21,18 @@ from cases.mirrors.mirroring import Proxy, ends, wait_state
 from cases.support import figures
 from cases.support.apache_kafka import kafka
 from cases.support.background import Background
-from cases.support.broker import wait_for
+from cases.support.broker import Broker, wait_for
 from cases.support.context import Context
-from cases.support.measuring import PASSES, released, timed
+from cases.support.measuring import PASSES, cpu, released, timed
 from cases.support.ports import free_port
 from cases.support.programs import Program
-from cases.support.topics import create, send
+from cases.support.topics import create, get, send
 
 PARTITIONS = 6
 PASS_BYTES = 250_000_000
 IDLE_PARTITIONS = 1_000
 IDLE_SECONDS = 30
+ZSTD = {"compression.type": "zstd", "linger.ms": 20}
 PEER = "MirrorMaker 2"
 
 
@@ -111,12 +113,31 @@ def cpu_for_a_gigabyte(context: Context, source: str, topic: str, copier: Copier
     before_bytes = stored_bytes(context, topic)
     before_seconds = copier.cpu_seconds()
     while stored_bytes(context, topic) < before_bytes + PASS_BYTES:
-        send(source, topic, values, **{"compression.type": "zstd", "linger.ms": 20})
+        send(source, topic, values, **ZSTD)
 
     wanted = ends(source, topic)
     while ends(copier.bootstrap, topic) != wanted:
         time.sleep(1)
     return (copier.cpu_seconds() - before_seconds) * 1e9 / (stored_bytes(context, topic) - before_bytes)
+
+
+def cpu_when_produced(context: Context, values: list[bytes]) -> list[float]:
+    """For a GB of the same batches, which a producer sends to Lipno itself."""
+    with released(context, "lake.mode=off") as broker:
+        create(broker.bootstrap, "orders", PARTITIONS)
+        costs = []
+        for _ in range(PASSES):
+            before_bytes = bytes_in(broker)
+            before_seconds = cpu(broker)
+            while bytes_in(broker) < before_bytes + PASS_BYTES:
+                send(broker.bootstrap, "orders", values, **ZSTD)
+            costs.append((cpu(broker) - before_seconds) * 1e9 / (bytes_in(broker) - before_bytes))
+    return costs
+
+
+def bytes_in(broker: Broker) -> float:
+    page = get(broker.http, "/metrics")[2].decode()
+    return sum(map(float, re.findall(r'^lipno_\w*bytes_in\w*\{topic="orders"\} (\S+)', page, re.MULTILINE)))
 
 
 def delays_ms(source: str, topic: str, copier: Copier) -> list[float]:
@@ -173,6 +194,16 @@ def test_cpu_and_delay(context: Context, system: str) -> None:
     for delays in passes[1:]:
         metrics = [("p50", statistics.median(delays), "ms"), ("p99", statistics.quantiles(delays, n=100)[-1], "ms")]
         figures.note(context, "from the source's ack to a consumer of the copy", *metrics, system=copier.system)
+
+
+@pytest.mark.case("mirrors: figures of the same batches from a producer")
+@pytest.mark.needs("released")
+@pytest.mark.limit(100)
+@pytest.mark.full
+@pytest.mark.alone
+def test_produced(context: Context) -> None:
+    for cost in cpu_when_produced(context, orders()):
+        figures.note(context, "a GB of those batches is produced instead", ("CPU", cost, "CPU-s/GB"))
 
 
 @pytest.mark.case("mirrors: figures of a thousand idle partitions with {system}")
