@@ -13,11 +13,12 @@ from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, KafkaExcep
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
 from cases.commands.program import Lipno, consumed
-from cases.support.broker import wait_for
+from cases.support.broker import Broker, wait_for
 from cases.support.ports import free_port
 
 QUICK = ["mirror.sync.interval.ms=200", "lake.commit.interval.ms=300", "offsets.topic.num.partitions=3"]
 FETCH = 1
+NO_COORDINATOR = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS)
 NO_LEADER = (KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError.LEADER_NOT_AVAILABLE, KafkaError.UNKNOWN_TOPIC_OR_PART)
 
 
@@ -59,10 +60,13 @@ def ends(bootstrap: str, topic: str, spec: Callable[[], Any] = OffsetSpec.latest
 
 
 def wait_copied(source: str, target: str, *topics: str) -> None:
+    """The source is asked each time, because the marker of a transaction can follow its end."""
     for topic in topics:
-        wanted = ends(source, topic)
-        assert wanted, f"the source has no topic {topic}"
-        wait_for(lambda: f"{topic} ends at {wanted}, not {ends(target, topic)}", lambda: ends(target, topic) == wanted)
+        assert ends(source, topic), f"the source has no topic {topic}"
+        wait_for(
+            lambda: f"{topic} ends at {ends(source, topic)}, not {ends(target, topic)}",
+            lambda: ends(target, topic) == ends(source, topic),
+        )
 
 
 def transaction(producer: Producer, topic: str, values: list[bytes], commits: bool) -> None:
@@ -82,18 +86,39 @@ def transactional(bootstrap: str, name: str) -> Producer:
     return producer
 
 
+def of_coordinator(ask: Callable[[], Any]) -> TopicPartition:
+    """The one partition in the answer. librdkafka's admin client does not wait for a new cluster's topic of offsets."""
+
+    def answered() -> list[TopicPartition]:
+        try:
+            (found,) = ask().result(60).topic_partitions
+            if found.error:
+                raise KafkaException(found.error)
+        except KafkaException as error:
+            if error.args[0].code() not in NO_COORDINATOR:
+                raise
+            return []
+        return [found]
+
+    (partition,) = wait_for("the group's coordinator", answered)
+    return partition
+
+
 def commit(bootstrap: str, group: str, topic: str, offset: int) -> None:
     admin = AdminClient({"bootstrap.servers": bootstrap})
     offsets = ConsumerGroupTopicPartitions(group, [TopicPartition(topic, 0, offset, "stream time")])
-    (done,) = admin.alter_consumer_group_offsets([offsets])[group].result(60).topic_partitions
-    assert done.error is None, done
+    of_coordinator(lambda: admin.alter_consumer_group_offsets([offsets])[group])
 
 
 def committed(bootstrap: str, group: str, topic: str) -> TopicPartition:
     admin = AdminClient({"bootstrap.servers": bootstrap})
     asked = ConsumerGroupTopicPartitions(group, [TopicPartition(topic, 0)])
-    found: TopicPartition = admin.list_consumer_group_offsets([asked])[group].result(60).topic_partitions[0]
-    return found
+    return of_coordinator(lambda: admin.list_consumer_group_offsets([asked])[group])
+
+
+def errors(broker: Broker) -> list[str]:
+    """Without the warnings, which a mirror logs whenever its source is slow for some seconds."""
+    return [line for line in broker.complaints() if " WARN " not in line]
 
 
 def status(lipno: Lipno) -> dict[str, Any]:

@@ -97,7 +97,7 @@ def test_changed_source(context: Context) -> None:
         source.start()
         create(source.bootstrap, "sound")
         send(source.bootstrap, "sound", numbers(0, 50))
-        has(wait_state(lipno, "sound", "failing", lag=None)["error"], "so nothing is copied")
+        wait_for("the cause", lambda: "so nothing is copied" in wait_state(lipno, "sound", "failing", lag=None)["error"])
         lipno("mirror", "promote", "m", "sound", "--force")
         assert ends(target.bootstrap, "sound") == [30]
         lipno("mirror", "remove", "m", "--delete-topics", "--yes")
@@ -184,7 +184,7 @@ def test_there_and_back(context: Context) -> None:
         assert [record.value for record in seen(first.bootstrap, "orders")] == numbers(0, 5) + numbers(10, 7)
         wait_for_lake(first.lake_command, "orders")
         assert [n for (n,) in schemas.select(first, "orders", "n")] == [*range(5), *range(10, 17)]
-        assert not first.complaints() and not second.complaints()
+        assert not mirroring.errors(first) + mirroring.errors(second)
 
 
 @pytest.mark.case("mirrors: a cold copy keeps what its source has deleted, and goes on after a restore")

@@ -11,6 +11,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
+    AclBindingFilter,
     AclOperation,
     AclPermissionType,
     AdminClient,
@@ -160,7 +161,7 @@ def test_move(context: Context, version: str) -> None:
         wait_for("the warning", lambda: "a producer may still write there" in lipno("mirror", "status"))
         lipno("mirror", "remove", "old", "--yes")
         assert set(proxy.requests) == READING
-        assert not broker.complaints()
+        assert not mirroring.errors(broker)
 
 
 def properties(path: Path, settings: dict[str, Any]) -> Path:
@@ -174,7 +175,7 @@ def jaas(module: str, options: str = "") -> str:
 
 @contextlib.contextmanager
 def secured_kafka(context: Context, authority: Authority, ports: dict[str, int]) -> Iterator[str]:
-    """Its sessions end after two seconds. The address is that of a port without a login, where all is allowed."""
+    """Its sessions end after six seconds. The address is that of a port without a login, where all is allowed."""
     listeners = ",".join(f"{name}://127.0.0.1:{port}" for name, port in ports.items())
     settings = {
         "listeners": listeners,
@@ -190,7 +191,7 @@ def secured_kafka(context: Context, authority: Authority, ports: dict[str, int])
         "sasl.enabled.mechanisms": "SCRAM-SHA-512,PLAIN",
         "listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config": jaas("Scram"),
         "listener.name.sasl_ssl.plain.sasl.jaas.config": jaas("Plain", f'user_mirror="{PASSWORD}"'),
-        "connections.max.reauth.ms": 2000,
+        "connections.max.reauth.ms": 6000,
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:ANONYMOUS",
         "offsets.topic.num.partitions": 1,
@@ -207,6 +208,10 @@ def allow(source: str, kind: ResourceType, name: str, operation: AclOperation) -
     acl = AclBinding(kind, name, ResourcePatternType.LITERAL, "User:mirror", "*", operation, AclPermissionType.ALLOW)
     admin.create_acls([acl])[acl].result(30)
 
+    # The controller answers before the broker has it.
+    same = AclBindingFilter(kind, name, ResourcePatternType.LITERAL, "User:mirror", "*", operation, AclPermissionType.ALLOW)
+    wait_for("the ACL", lambda: admin.describe_acls(same).result(30))
+
 
 def sell(source: str, schema_id: int, field: str) -> None:
     """Registers a schema as Confluent's registry would, and sends 100 records of it that sum up to 4,950."""
@@ -220,6 +225,7 @@ def sell(source: str, schema_id: int, field: str) -> None:
 @pytest.mark.needs("java", "openssl")
 @pytest.mark.limit(300)
 def test_logins(context: Context) -> None:
+    context.allow_warning("the mirror old:|mirrors stand still", "a busy Kafka lets a session end under a request")
     authority = Authority(context.work / "ca")
     ports = {name: free_port() for name in ("PLAINTEXT", "CONTROLLER", "SASL_SSL", "SSL")}
     tls = {"ssl.truststore.type": "PEM", "ssl.truststore.location": authority.certificate}
@@ -266,7 +272,7 @@ def test_logins(context: Context) -> None:
         second = ["--from", source, "--topics", "other", "--dry-run"]
         assert "_schemas" not in lipno("mirror", "add", "second", *second)
 
-        time.sleep(3)
+        time.sleep(7)
         sell(source, 2, "tip")
         wait_copied(source, broker.bootstrap, "sales")
         schemas.settled(broker, "sales")
@@ -285,7 +291,6 @@ def test_logins(context: Context) -> None:
             wait_copied(source, broker.bootstrap, "sales")
 
         wait_state(lipno, "sales", "following", lag=0)
-        seen(source, "sales")
         commit(source, "hidden", "sales", 1)
         wait_for("the warning", lambda: "hidden are not copied, because the login lacks Describe" in lipno("mirror", "status"))
         assert PASSWORD not in lipno("mirror", "status", "--json")

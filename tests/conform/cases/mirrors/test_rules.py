@@ -122,6 +122,12 @@ def lost_records(context: Context, env: dict[str, str]) -> None:
         leader.kill()
         follower.start()
 
+        def leader_now() -> int:
+            topics = AdminClient({"bootstrap.servers": third.bootstrap}).list_topics(timeout=30).topics
+            return int(topics["orders"].partitions[0].leader)
+
+        wait_for("the election", lambda: leader_now() == cluster.brokers.index(follower) + 1)
+
         def is_settled() -> bool:
             has_stopped = status(Lipno.at(context, third))["orders"]["state"] == "stopped"
             return has_stopped or ends(third.bootstrap, "orders") == [30]
