@@ -14,16 +14,18 @@ from cases.schemas.databases.dialects import COMMON, Dialect, MySql, Postgres
 from cases.schemas.databases.documents import Documents
 from cases.schemas.databases.relational import Database, Table
 from cases.schemas.databases.servers import maxwell, mongodb, mongodb_source, mysql, mysql_source
-from cases.schemas.databases.trial import MODES, Trial, create_topics
+from cases.schemas.databases.trial import MODES, Trial, create_topics, topic_of
 from cases.support import sql
-from cases.support.broker import Broker
+from cases.support.broker import Broker, wait_for
 from cases.support.context import Context
 from cases.support.database import EXAMPLE, Connect, postgres, postgres_source
 from cases.support.latest import FAST
 from cases.support.ports import free_port
+from cases.support.programs import read
 from cases.support.schemas import expect, select, types
 
 STREAMING = "Starting streaming"
+FLAT = "flat_switched"
 # The connector soon sees new partitions, and its transform `flatten` applies to the topics `flat_*`.
 CONNECTOR = {
     "producer.override.metadata.max.age.ms": "500",
@@ -70,7 +72,7 @@ def tables_of(dialect: Dialect) -> list[Table]:
     shards = [Table(f"shards_{mode}_{n}", f"shards_{mode}", dialect.columns) for mode in MODES[:2] for n in (1, 2)]
 
     # Flattening drops truncates, and the large values of a changed key.
-    flat = Table("flat_switched", "flat_switched", COMMON, sends_truncates=False)
+    flat = Table(FLAT, FLAT, COMMON, sends_truncates=False)
     return [*whole, *shards, flat]
 
 
@@ -98,6 +100,15 @@ def follow_debezium(context: Context, broker: Broker, dialect: Dialect, jars: st
         ddl = (database.add_column, database.drop_column, database.drop_and_add_column, database.widen, database.truncate)
         random_steps = (*ddl, database.next_log_file, trial.kill_connector)
         turns = 8 if context.full else 0
+
+        def wait_until_sent(key: int) -> None:
+            def is_sent() -> bool:
+                records = read(broker.bootstrap, topic_of(FLAT), trial.partitions)
+                return any(b":%d}" % key in (sent_key or b"") for sent_key, _ in records)
+
+            wait_for(f"the row {key}", is_sent, 120)
+
+        database.waits_until_sent[FLAT] = wait_until_sent
 
         def first_snapshot() -> None:
             trial.wait_for_log(STREAMING)

@@ -5,6 +5,7 @@ import json
 import random
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -35,6 +36,8 @@ class Database:
         self.targets = sorted({table.target for table in tables})
         self.serial = itertools.count(10**6)
         self.scale = 2
+        # For tables whose events have no log position: returns once the connector has sent the row with this key.
+        self.waits_until_sent: dict[str, Callable[[int], None]] = {}
         self.cursor = dialect.connect().cursor()
 
         self.execute("CREATE TABLE signals (id varchar(64) PRIMARY KEY, type varchar(32), data varchar(2048))")
@@ -104,9 +107,10 @@ class Database:
         (statement,) = chance.choices(list(weights), list(weights.values()))
         cursor.execute(statement)
 
-    def add_row(self, table: Table) -> None:
+    def add_row(self, table: Table) -> int:
         key = next(self.serial)
         self.execute(insert(table, range(key, key + 1), table.columns, self.chance))
+        return key
 
     def mark(self) -> None:
         for table in self.tables:
@@ -134,6 +138,12 @@ class Database:
     def drop_and_add_column(self) -> None:
         for table in self.tables:
             column = self.drop_from(table, "ratio")
+
+            # Only its time of sending tells that a change without the column is later than the rows in other partitions.
+            if wait_until_sent := self.waits_until_sent.get(table.name):
+                wait_until_sent(self.add_row(table))
+                self.add_row(table)
+
             self.add_to(table, "ratio", column)
 
     def add_to(self, table: Table, name: str, column: Column = NUMBER) -> None:
