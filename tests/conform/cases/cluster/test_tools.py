@@ -200,6 +200,10 @@ def exchange_votes(o: Operator) -> None:
     o.run(*add, code=1)
     has(o.context.last_error, "all voters are well")
     fourth.kill()
+    # librdkafka keeps waiting for the controller that it has once been told of, which may be the dead broker.
+    survivor = {"bootstrap.servers": o.cluster.brokers[0].bootstrap}
+    wait_for("a living controller", lambda: AdminClient(survivor).list_topics(timeout=30).controller_id in (1, 2, 3))
+    o.admin = AdminClient(survivor)
     o.create("counted", [1, 2, 3])
     has(o.run(*add), f"Added controller {old}")
     wait_for("the old voters", lambda: voters() == {1, 2, 3})
