@@ -31,6 +31,10 @@ impl Clock {
         self.started.elapsed().as_millis() as i64
     }
 
+    pub fn mono_ns(&self) -> i64 {
+        self.started.elapsed().as_nanos() as i64
+    }
+
     /// For measuring how long something takes.
     #[expect(clippy::disallowed_methods, reason = "the one reader of clocks")]
     pub fn instant_now(&self) -> Instant {

@@ -57,6 +57,9 @@ pub fn dispatch(
     };
     let mut r = Reader::of_request(frame, items_max);
     let mut head = head(api, version, peer, started, &mut r)?;
+    if broker.replicas.quotas.epoch() != 0 && !head.meter(broker, peer) {
+        return Ok(Step::Throttled);
+    }
     match key {
         0 => k00_produce::handle(broker, peer, number, &mut head, &mut r, out),
         _ => k01_fetch::handle(broker, peer, &mut head, &mut r, out),
@@ -82,7 +85,10 @@ fn dispatch_other(
     // Copy the frame, because the handler's future may live long and must not hold the connection's read buffer.
     let own = if frame.len() <= OWN_FRAME_MAX { Bytes::copy_from_slice(frame) } else { frame.clone() };
     let mut r = Reader::of_request(&own, limits::REQUEST_ITEMS_MAX);
-    let head = head(api, version, peer, started, &mut r)?;
+    let mut head = head(api, version, peer, started, &mut r)?;
+    if broker.replicas.quotas.epoch() != 0 && !head.meter(broker, peer) {
+        return Ok(Step::Throttled);
+    }
     peer.worked(limits::LIGHT_BYTES_MAX / 2);
     route(Call { broker, peer, head, frame: &own, r })
 }
@@ -124,6 +130,7 @@ fn head(
         started,
         long_names: None,
         room: 0,
+        meters: None,
     })
 }
 
@@ -167,7 +174,8 @@ fn route(c: Call<'_>) -> Result<Step, CloseConnection> {
         45 => c.slow(k45_alter_partition_reassignments::handle),
         46 => c.report(k46_list_partition_reassignments::handle),
         47 => c.slow(k47_offset_delete::handle),
-        48 => c.slow(k48_describe_client_quotas::handle),
+        48 => c.report(k48_describe_client_quotas::handle),
+        49 => c.slow(k49_alter_client_quotas::handle),
         50 => c.report(k50_describe_user_scram_credentials::handle),
         51 => c.slow(k51_alter_user_scram_credentials::handle),
         55 => c.slow(k55_describe_quorum::handle),
@@ -264,6 +272,10 @@ impl Call<'_> {
             later = Box::pin(audited(broker.clone(), later));
         }
         if let Some(claim) = &peer.claim {
+            if let Some(meters) = head.meters.clone() {
+                let mut work = later;
+                later = Box::pin(std::future::poll_fn(move |cx| meters.timed(|| work.as_mut().poll(cx))));
+            }
             later = Box::pin(broker.workers.spawn(claim.bytes(), later).awaited());
         }
         Step::Slow(later, head.started, weight)

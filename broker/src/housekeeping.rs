@@ -20,6 +20,7 @@ use std::time::Duration;
 
 /// How often `flush.ms` and the disks are checked.
 const FLUSH_CHECK: Duration = Duration::from_millis(500);
+const METERS_CHECK: Duration = Duration::from_secs(10);
 
 /// Runs until the returned task is aborted.
 pub fn start(broker: Arc<Broker>) -> tokio::task::JoinHandle<()> {
@@ -30,6 +31,7 @@ async fn run(broker: Arc<Broker>) {
     let every = Duration::from_millis(broker.config.log_retention_check_ms);
     let mut retention = tokio::time::interval_at(tokio::time::Instant::now() + every, every);
     let mut flush = tokio::time::interval(FLUSH_CHECK);
+    let mut meters = tokio::time::interval(METERS_CHECK);
     let mut disks = Watched::all(&broker);
     let mut segment_ages = crate::segment_ages::SegmentAges::default();
     let mut producers = crate::producers::Watch::new(&broker);
@@ -37,6 +39,7 @@ async fn run(broker: Arc<Broker>) {
         tokio::select! {
             _ = retention.tick() => check_retention(&broker),
             () = broker.cold.end_of_pause(&broker.clock) => broker.cold.begin_loads(&broker),
+            _ = meters.tick() => broker.replicas.quotas.sweep(&broker.clock),
             _ = flush.tick() => {
                 broker.compare_clocks();
                 check_flush(&broker);

@@ -3,7 +3,7 @@
 //! The layers, from the top:
 //! 1. `connection` accepts clients, reads frames and writes responses.
 //! 2. `dispatch` finds the `handler` of each request, which gets a `request::Head`.
-//! 3. The handlers use the services: `topics`, `replicas`, `fetch`, `groups`, `transactions`, `security` and `peer`.
+//! 3. The handlers use the services: `topics`, `replicas`, `fetch`, `groups`, `transactions`, `quotas`, `security` and `peer`.
 //! 4. `net` moves bytes.
 //!
 //! The server's `run` starts and stops it all. docs/internals/architecture.md has the picture.
@@ -34,6 +34,7 @@ pub mod net;
 pub mod open_files;
 pub mod peer;
 mod producers;
+pub mod quotas;
 pub mod registry;
 pub mod replicas;
 pub mod request;

@@ -14,6 +14,7 @@ pub use gate::Gate;
 
 use crate::config::dynamic::Live;
 use crate::config::{ClusterConfig, TopicConfig, topic};
+use crate::quotas::Quotas;
 use crate::security::Authorizer;
 use crate::topics::{TopicEntry, Topics};
 use metadata::{Image, Resource};
@@ -64,6 +65,7 @@ pub struct Replicas {
     pub gate: Gate,
     /// The authorizer gets each image first, so that no topic is served under ACLs that are older than the topic.
     pub authorizer: Authorizer,
+    pub quotas: Quotas,
     /// Brokers that stopped being live a moment ago.
     pub departures: Mutex<Departures>,
 }
@@ -87,7 +89,7 @@ impl Replicas {
         };
         let set = Arc::new(ReplicaSet::new(me, incarnation, dirs, settings));
         let (topics, early, gate, authorizer, departures) = Default::default();
-        Replicas { me, live, set, topics, early, gate, authorizer, departures }
+        Replicas { me, live, set, topics, early, gate, authorizer, quotas: Quotas::default(), departures }
     }
 
     pub fn dirs(&self) -> &[Arc<Dir>] {
@@ -126,6 +128,7 @@ impl Replicas {
             return Err(LogError::Offline(why));
         }
         self.authorizer.follow(image);
+        self.quotas.follow(image);
         self.follow_broker_configs(image);
         self.follow_rates(image, now);
         let found = self.set.open(now, image, &|t| self.config_of(image, &t.name).of_partitions())?;
@@ -145,6 +148,7 @@ impl Replicas {
             return;
         }
         self.authorizer.follow(image);
+        self.quotas.follow(image);
         // Hide deleted topics before their replicas go offline, so that waiting clients hear of the deletion, not of a disk
         // failure.
         let former = old.topics.unshared(&image.topics).map(|(id, _)| *id);

@@ -97,7 +97,7 @@ impl<T: Message + 'static> Items<T> {
             self.bytes.reserve(self.room + ORDINARY_BYTES_MAX - self.bytes.len());
         }
 
-        let how = Answering { long_names: self.long_names.as_deref(), bytes_max, encoded: None };
+        let how = Answering { long_names: self.long_names.as_deref(), bytes_max, ..Answering::PLAIN };
         item.encode(&mut Writer::answering(&mut self.bytes, &mut Vec::new(), how), self.version);
     }
 

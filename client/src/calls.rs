@@ -49,6 +49,8 @@ calls! {
     44 1 k44_incremental_alter_configs IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse;
     45 0 k45_alter_partition_reassignments AlterPartitionReassignmentsRequest AlterPartitionReassignmentsResponse;
     46 0 k46_list_partition_reassignments ListPartitionReassignmentsRequest ListPartitionReassignmentsResponse;
+    48 1 k48_describe_client_quotas DescribeClientQuotasRequest DescribeClientQuotasResponse;
+    49 1 k49_alter_client_quotas AlterClientQuotasRequest AlterClientQuotasResponse;
     68 1 k68_consumer_group_heartbeat ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse;
     69 0 k69_consumer_group_describe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse;
 }

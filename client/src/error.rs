@@ -103,6 +103,7 @@ impl ClientError {
                     | E::REQUEST_TIMED_OUT
                     | E::NOT_ENOUGH_REPLICAS_AFTER_APPEND
                     | E::KAFKA_STORAGE_ERROR
+                    | E::THROTTLING_QUOTA_EXCEEDED
             )
         );
         has_passing_code || self.is_put_off() || matches!(self, ClientError::NoAnswer(_))

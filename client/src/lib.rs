@@ -2,7 +2,7 @@
 //!
 //! - `Client` finds leaders and coordinators, and asks again while they change. A `Transport` carries its requests: `Sockets` to
 //!   the brokers' listeners, or the caller's own way through the HTTP port or inside a broker.
-//! - `topics`, `configs` and `groups` add the administrative calls to `Client`.
+//! - `topics`, `configs`, `quotas` and `groups` add the administrative calls to `Client`.
 //! - A `Batcher` gathers records, and a `Producer` sends them, also in transactions.
 //! - A `Consumer` reads partitions, and a `Member` gets them from a group.
 //! - A `Source` reads another cluster for a mirror.
@@ -21,6 +21,7 @@ mod groups;
 mod login;
 mod member;
 mod producer;
+mod quotas;
 mod sockets;
 pub mod source;
 mod topics;
@@ -34,5 +35,6 @@ pub use groups::{Group, GroupMember, ListedGroup};
 pub use login::{Login, Mechanism, Sasl, Tokens};
 pub use member::Member;
 pub use producer::Producer;
+pub use quotas::{Quota, QuotaEntity};
 pub use sockets::{Address, Security, Sockets};
 pub use topics::{Bound, Broker, Cluster, Isolation, NewTopic, Offsets, Partition, Topic, TopicPartition};

@@ -10,6 +10,7 @@ use crate::lake::cold::{Checked, ColdChange, LakeRows};
 use crate::lake::repair::{RepairedTable, RevivedTopic};
 use crate::lake::saves::SaveChange;
 use crate::mirror::MirrorChange;
+use crate::quota::QuotaChange;
 use crate::security::SecurityChange;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -196,6 +197,8 @@ pub enum Command {
     Secure(SecurityChange),
     /// Adds or changes a mirror, or one of its topics. Check `Image::supports` of `MIRROR_LEVEL` before adding one.
     Mirror { name: String, change: MirrorChange },
+    /// Sets and removes quotas, all or none. Check `quota::may_have_quotas` before proposing it.
+    AlterQuotas(Vec<QuotaChange>),
     /// Changes that were proposed at the same time, in their order; each is accepted or refused by itself.
     Many(Vec<Command>),
 }
@@ -223,6 +226,7 @@ impl Command {
             Command::ReviveTopic(new) => 1 + new.assignment.len() + new.table.columns.len(),
             Command::Cold { change, .. } => 1 + change.len(),
             Command::Mirror { change, .. } => change.weight(),
+            Command::AlterQuotas(changes) => 1 + changes.len(),
             Command::ReadyBroker { gone, .. } => 1 + gone.len(),
             Command::EndClosedTopic { ends, .. } => 1 + ends.len(),
             Command::LoseReplicas { lost, .. } => 1 + lost.len(),
@@ -393,6 +397,8 @@ pub enum Refusal {
     Replaced(String),
     #[error("{0}")]
     Mirror(String),
+    #[error("{0}")]
+    Quota(String),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

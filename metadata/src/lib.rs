@@ -12,6 +12,7 @@ mod latencies;
 pub mod machine;
 pub mod map;
 mod mirror;
+pub mod quota;
 pub mod registry;
 pub mod security;
 mod sums;

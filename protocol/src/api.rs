@@ -13,8 +13,8 @@ use crate::primitive::{DecodeError, Message, Reader};
 /// Served API keys. One `handler/kNN_*.rs` in the broker for each.
 pub const SERVED: &[i16] = &[
     0, 1, 2, 3, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31,
-    32, 33, 34, 35, 36, 37, 42, 43, 44, 45, 46, 47, 48, 50, 51, 55, 57, 60, 61, 64, 65, 66, 68, 69, 74, 75,
-    80, 81,
+    32, 33, 34, 35, 36, 37, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 55, 57, 60, 61, 64, 65, 66, 68, 69, 74,
+    75, 80, 81,
 ];
 
 /// Bytes that the header of a request may take. An honest one is a client id and no tags.

@@ -10,7 +10,7 @@ use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembe
 use metadata::command::Outcome;
 use metadata::image::{
     ARRANGE_LEVEL, CLOSING_LEVEL, COLD_LEVEL, Image, MIRROR_LEVEL, MOVES_LEVEL, PUBLISH_LEVEL, QUIET_LEVEL,
-    REPAIR_LEVEL, SCHEMAS_LEVEL, SECURITY_LEVEL, STATE_LEVEL, TYPES_LEVEL,
+    QUOTA_LEVEL, REPAIR_LEVEL, SCHEMAS_LEVEL, SECURITY_LEVEL, STATE_LEVEL, TYPES_LEVEL,
 };
 use metadata::machine;
 use metadata::security::NOTICE;
@@ -42,6 +42,7 @@ const STATE_NOTICE: &str =
 const QUIET_NOTICE: &str =
     "in this folder tables can have compressed metadata (metadata level 12): use a newer release of Lipno";
 const MIRROR_NOTICE: &str = "this folder has mirrors (metadata level 13): use a newer release of Lipno";
+const QUOTA_NOTICE: &str = "this folder has quotas (metadata level 14): use a newer release of Lipno";
 const PUBLISH_NOTICE: &str = "in this folder tables keep lake.publish of their deleted topics (metadata level 6): use a newer release of Lipno";
 
 #[derive(Serialize, Deserialize)]
@@ -65,7 +66,8 @@ fn seal(stored: &Stored) -> io::Result<Vec<u8>> {
     let mut json = Vec::new();
     if stored.image.level >= SECURITY_LEVEL {
         let notice = match stored.image.level {
-            MIRROR_LEVEL.. => MIRROR_NOTICE,
+            QUOTA_LEVEL.. => QUOTA_NOTICE,
+            MIRROR_LEVEL => MIRROR_NOTICE,
             QUIET_LEVEL => QUIET_NOTICE,
             STATE_LEVEL => STATE_NOTICE,
             REPAIR_LEVEL => REPAIR_NOTICE,
@@ -105,6 +107,7 @@ fn unseal<I: DeserializeOwned>(bytes: &[u8]) -> io::Result<Stored<I>> {
         STATE_NOTICE,
         QUIET_NOTICE,
         MIRROR_NOTICE,
+        QUOTA_NOTICE,
     ]
     .into_iter()
     .find_map(after);

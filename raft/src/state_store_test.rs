@@ -7,6 +7,7 @@ use metadata::image::{
     Partition, PendingSave, Policy, Resource, SavedTable, Saves, Topic,
 };
 use metadata::machine::users::{self, AlterUsers, Credential, Hash, Key, UserChange};
+use metadata::quota::{QuotaEntity, QuotaKey, QuotaName, QuotaValues};
 use metadata::security::{Acl, AclSettings, Kind, Op, Security};
 use openraft::{CommittedLeaderId, Membership};
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, Uuid};
@@ -141,6 +142,12 @@ fn security() -> Security {
     }
 }
 
+fn quotas() -> metadata::map::Map<QuotaEntity, Arc<QuotaValues>> {
+    let user = Some(QuotaName::Named("a".into()));
+    let entity = QuotaEntity { user, client_id: Some(QuotaName::Default), ip: None };
+    [(entity, Arc::new([(QuotaKey::RequestPercentage, 0.1)].into()))].into_iter().collect()
+}
+
 fn mirror() -> metadata::Mirror {
     let settings = metadata::MirrorSettings {
         from: "h:9092".into(),
@@ -230,6 +237,7 @@ fn full() -> Image {
     let resources = [Resource::Topic("t".into()), Resource::Broker("1".into()), Resource::Group("g".into())];
     Image {
         mirrors: [("m".to_string(), Arc::new(mirror()))].into_iter().collect(),
+        quotas: quotas(),
         closed: Default::default(),
         cold: [(topic.id, Arc::new(cold()))].into_iter().collect(),
         saves: Arc::new(saves(topic.id)),

@@ -6,6 +6,7 @@
 //! - `groups` and `transaction` are the two coordinators, and `coordinator` is the runtime that both run in.
 //! - `cluster` elects leaders and places replicas.
 //! - `mirror` copies another cluster's partitions.
+//! - `quota` says how much a client may use.
 //! - `security` has logins, ACLs and the audit log.
 
 pub mod clock;
@@ -22,6 +23,7 @@ pub mod mirror;
 pub mod page;
 pub mod partition;
 pub mod pattern;
+pub mod quota;
 pub mod request_memory;
 pub mod security;
 pub mod shares;

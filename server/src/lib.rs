@@ -18,6 +18,7 @@ mod log_filter;
 mod mirror;
 pub mod program;
 mod questions;
+mod quota_text;
 pub mod reference;
 #[cfg(test)]
 mod released_test;

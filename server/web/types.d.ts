@@ -22,7 +22,10 @@ type Session = {
   has_audit_log: boolean;
   why_no_sql: string | null;
   sql_port: number | null;
-  may: Record<"describe_cluster" | "alter_cluster" | "create_topics" | "write_topics" | "read_audit_log", boolean>;
+  may: Record<
+    "describe_cluster" | "alter_cluster" | "alter_cluster_configs" | "create_topics" | "write_topics" | "read_audit_log",
+    boolean
+  >;
 };
 
 type Broker = {
@@ -341,6 +344,8 @@ type MirroredTopic = {
 };
 
 type User = { name: string; mechanisms: string[]; is_super_user: boolean };
+/** A null in `entity` is the default. */
+type Quota = { entity: Record<string, string | null>; values: Record<string, number> };
 type Acl = {
   kind: string;
   name: string;

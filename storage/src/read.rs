@@ -172,6 +172,29 @@ impl<D: Disk> Reader<D> {
         Ok(ConsumerSlice { slice, from })
     }
 
+    /// Like `slice_for_consumer`, but never ends inside a batch. This may cost a walk over the headers.
+    #[inline(never)]
+    pub fn whole_batches_for_consumer(
+        &self,
+        from: i64,
+        bound: i64,
+        max: u32,
+        whole_first: bool,
+    ) -> Result<ConsumerSlice, LogError> {
+        let read = self.slice_for_consumer(from, bound, max, whole_first)?;
+        if read.slice.len() != max as usize {
+            return Ok(read);
+        }
+
+        match self.offsets_in(read.from, bound, read.slice.len())? {
+            0 => Ok(read),
+            whole => Ok(ConsumerSlice {
+                slice: self.slice(read.from, read.from + whole, max, whole_first)?,
+                ..read
+            }),
+        }
+    }
+
     /// `None` if there are only empty batches up to `bound`.
     #[cold]
     fn slice_after_empty(

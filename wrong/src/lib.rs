@@ -298,6 +298,16 @@ pub enum Rule {
     FailedListingRemovesAcls,
     /// A mirror appends after a promotion has begun.
     LateAnswerAppended,
+    /// The quota of a client id beats that of the user.
+    ClientQuotaBeatsUser,
+    /// All clients of a default quota share one meter.
+    DefaultQuotaIsOneMeter,
+    /// A new connection does not wait for its meter's debt.
+    ReconnectForgetsDebt,
+    /// A connection that a quota has paused counts as idle.
+    PausedConnectionIsIdle,
+    /// Other brokers are held to the default quotas.
+    BrokersHaveQuotas,
 }
 
 impl Rule {

@@ -396,6 +396,7 @@ fn write_expr(m: &Message, f: &Field, ty: &Type, value: &str) -> String {
         Type::Int8 => format!("w.i8({value});"),
         Type::Int16 => format!("w.i16({value});"),
         Type::Uint16 => format!("w.u16({value});"),
+        Type::Int32 if f.name == "ThrottleTimeMs" => format!("w.throttle_time({value});"),
         Type::Int32 => format!("w.i32({value});"),
         Type::Uint32 => format!("w.u32({value});"),
         Type::Int64 => format!("w.i64({value});"),

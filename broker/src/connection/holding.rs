@@ -246,7 +246,8 @@ impl Connection {
         if !is_in_the_way {
             return Ok(());
         }
-        if moved.saturating_mul(WINDOWS_MAX) < owed {
+        let waits_for_quota = self.is_throttled && matches!(self.current, Current::Retry(_));
+        if waits_for_quota || moved.saturating_mul(WINDOWS_MAX) < owed {
             return Err(cut_off(Closed::InTheWay));
         }
         match std::mem::replace(&mut self.current, Current::None) {

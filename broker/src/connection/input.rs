@@ -15,7 +15,8 @@ const AHEAD_TIMES_MAX: usize = 16;
 impl Connection {
     /// Reads if the limits allow it. While a request blocks the connection, one chunk is read ahead to notice a disconnect.
     pub(super) fn poll_input(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let ahead = !matches!(self.current, Current::None) && self.input.len() < limits::READ_CHUNK;
+        let is_blocked = !matches!(self.current, Current::None) || self.is_throttled;
+        let ahead = is_blocked && self.input.len() < limits::READ_CHUNK;
         let wanted = !self.read_all && (ahead || self.may_take_more());
         if !wanted {
             return Poll::Pending;

@@ -22,6 +22,8 @@ use tokio::sync::mpsc;
 
 /// Pause after a failed accept: out of files, most likely.
 const RETRY: Duration = Duration::from_millis(100);
+/// The longest that a connection over the quota of its address is held.
+const HELD_MAX: Duration = Duration::from_secs(1);
 /// How often a network thread looks for buffers that nobody needs.
 const TRIM_EVERY: Duration = Duration::from_secs(30);
 
@@ -88,8 +90,18 @@ async fn accept(
             }
         };
         let now = broker.clock.now().mono_ms;
-        match net.admit(address.ip()) {
-            Some(ticket) => {
+        let ticket = net.admit(address.ip());
+        match ticket.map(|ticket| (ticket, broker.replicas.quotas.admit(address.ip(), &broker.clock))) {
+            Some((ticket, Err(wait))) => {
+                // Held before it is closed, as in Kafka, so that the client does not come back at once. It does not count towards
+                // the broker's own rate, or one address would delay all others.
+                tokio::spawn(async move {
+                    tokio::time::sleep(wait.min(HELD_MAX)).await;
+                    drop((stream, ticket));
+                });
+                continue;
+            }
+            Some((ticket, Ok(()))) => {
                 next = next.wrapping_add(1);
                 let Some(thread) = threads.get(next % threads.len().max(1)) else { return };
                 let stranger = (listener_config.tls.is_some() || listener_config.sasl.is_some())

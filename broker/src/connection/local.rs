@@ -16,6 +16,15 @@ use replica::partition::wake::Mailbox;
 use std::future::poll_fn;
 use std::sync::Arc;
 
+/// How the refusal of a request begins that has had no effect, because its sender is far over a quota.
+const OVER_QUOTA: &str = "the sender has used up its quota for the next ";
+const QUOTA_WAIT_MS_MAX: i64 = 2_000;
+
+/// The seconds to wait, if a quota is why a request was refused. Only the text of a refusal travels between brokers.
+pub fn quota_wait_seconds(why: &str) -> Option<u64> {
+    why.split_once(OVER_QUOTA)?.1.split(' ').next()?.parse().ok()
+}
+
 /// The response to a request. Both are whole frames without their length. A produce request needs acks.
 /// The caller bounds the wait; if it gives up, the request may still have its effect.
 pub fn serve(
@@ -43,6 +52,12 @@ async fn respond(broker: &Arc<Broker>, who: Arc<Who>, frame: &Bytes) -> Result<O
                 step = dispatch::dispatch(broker, &peer, 0, frame, None)?;
                 continue;
             }
+            Step::Throttled => {
+                let until_ms = peer.meters.get_mut().as_ref().and_then(|meters| meters.paused_until_ms());
+                wait_for_quota(broker, until_ms.unwrap_or(0)).await?;
+                step = dispatch::dispatch(broker, &peer, 0, frame, None)?;
+                continue;
+            }
             Step::Appending(appending) => {
                 step = appending.finished().await?;
                 continue;
@@ -58,6 +73,17 @@ async fn respond(broker: &Arc<Broker>, who: Arc<Who>, frame: &Bytes) -> Result<O
         }
         return Ok(out);
     }
+}
+
+/// Refuses a request that would wait longer than its caller does.
+async fn wait_for_quota(broker: &Broker, until_ms: i64) -> Result<(), CloseConnection> {
+    let left_ms = until_ms - broker.clock.mono_ms();
+    if left_ms > QUOTA_WAIT_MS_MAX {
+        return Err(CloseConnection(format!("{OVER_QUOTA}{} s", (left_ms as u64).div_ceil(1000))));
+    }
+
+    tokio::time::sleep_until(broker.clock.instant(until_ms)).await;
+    Ok(())
 }
 
 /// Leaves its partitions' lists when it is dropped, because the caller may give up.

@@ -18,6 +18,7 @@ mod holding;
 mod input;
 pub mod listener;
 pub mod local;
+mod pause;
 mod requests;
 
 pub use closing::Closed;
@@ -56,7 +57,7 @@ enum Slot {
 /// The request that blocks those behind it.
 enum Current {
     None,
-    /// Waits for a log's first segment, a coordinator's reply, a handover or metadata, and is then handled from the start.
+    /// Waits for a log's first segment, a coordinator's reply, a handover, metadata or a quota, and is then handled from the start.
     Retry(Bytes),
     /// Waits for memory, and is then handled from the start.
     Waiting(Bytes),
@@ -106,6 +107,8 @@ pub struct Connection {
     client_left: bool,
     /// The end of the stream was read. Implies `client_left`.
     read_all: bool,
+    /// A quota pauses it.
+    is_throttled: bool,
     times: Deadlines,
     closing: Option<Box<Closing>>,
     guard: Option<Box<Guard>>,
@@ -144,6 +147,7 @@ impl Connection {
             holding,
             client_left: false,
             read_all: false,
+            is_throttled: false,
             times,
             closing: None,
             guard,
@@ -273,6 +277,7 @@ impl Connection {
 
     fn may_take_more(&self) -> bool {
         matches!(self.current, Current::None)
+            && !self.is_throttled
             && self.out.len() + self.stream.unsent() + self.queued + self.pending < limits::UNSENT_BYTES_MAX
             && self.out.heap_len() + self.queued_heap <= limits::UNSENT_BYTES_IDLE
             && self.slots.len() < limits::PIPELINED_MAX
@@ -281,6 +286,7 @@ impl Connection {
 
     /// Handles every complete frame that the bounds allow.
     fn process(&mut self) -> Result<(), Closed> {
+        self.follow_quota();
         while self.closing.is_none() && self.may_take_more() && self.peer.work.get() <= limits::TURN_BYTES {
             self.holding.is_paused = false;
             let max = self.frame_max()?;
@@ -296,6 +302,7 @@ impl Connection {
                     self.times.frame_done();
                     if self.guard.is_none() || self.screen(&f)? {
                         self.handle(f)?;
+                        self.follow_quota();
                     }
                 }
                 Cut::Need(n) => {
@@ -333,6 +340,7 @@ impl Connection {
         let now = self.now_ms();
         let busy =
             self.holding.is_waiting() || !self.slots.is_empty() || !matches!(self.current, Current::None);
+        let busy = busy || (self.is_throttled && !wrong::is(wrong::Rule::PausedConnectionIsIdle));
         let paused = !self.may_take_more();
         self.times.rang();
         self.check_stranger()?;
@@ -446,7 +454,10 @@ impl Future for Connection {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = self.get_mut();
-        let why = ready!(this.run(cx));
+        let why = match this.peer.meters.get_mut().clone() {
+            None => ready!(this.run(cx)),
+            Some(meters) => ready!(meters.timed(|| this.run(cx))),
+        };
         why.report(this.peer.address, this.net(), this.now_ms());
         Poll::Ready(())
     }

@@ -28,6 +28,12 @@ impl Connection {
                 self.times.retry_begun(&self.broker.clock);
                 self.current = Current::Retry(frame);
             }
+            Step::Throttled => {
+                self.current_bytes = frame.len();
+                self.current = Current::Retry(frame);
+                // So that the request is woken also if the pause is over when the connection next looks.
+                self.is_throttled = true;
+            }
             Step::NeedsRoom(bytes) => return self.wait_for_room(frame, bytes),
             step => self.follow(step, frame.len()),
         }
@@ -38,7 +44,7 @@ impl Connection {
     #[inline]
     fn follow(&mut self, step: Step, frame_bytes: usize) {
         match step {
-            Step::Written | Step::Nothing | Step::Retry | Step::NeedsRoom(_) => {}
+            Step::Written | Step::Nothing | Step::Retry | Step::Throttled | Step::NeedsRoom(_) => {}
             Step::Ready(a) => self.finish(a),
             Step::Produce(p) => {
                 self.times.arm(&self.broker.clock, p.deadline_ms());

@@ -13,6 +13,7 @@ use crate::request::leader_hint::Hints;
 use crate::security::{Access, Op};
 use crate::topics::TopicEntry;
 use crate::{flow, metrics};
+use metadata::quota::QuotaKey;
 use protocol::ids::TopicId;
 use protocol::message::k01_fetch::FetchResponse;
 use protocol::message::k01_fetch::response::{
@@ -38,6 +39,8 @@ pub(crate) struct Plan {
     pub peer_rack: PeerRack,
     /// Lets a leader that is cut off serve a fetch at the end of its log, which it otherwise refuses.
     pub sees_end: bool,
+    /// No part of a batch is sent then, because the client would pay for it twice.
+    pub has_quota: bool,
 }
 
 impl Plan {
@@ -147,8 +150,13 @@ impl Plan {
         first: bool,
     ) -> Result<(ConsumerSlice, Option<Vec<AbortedTransaction>>), ErrorCode> {
         let reader = replica.reader();
-        let slice =
-            || reader.slice_for_consumer(offset, self.bound(ends), max, first).map_err(|e| of_log(&e));
+        let slice = || {
+            let read = match self.has_quota {
+                true => reader.whole_batches_for_consumer(offset, self.bound(ends), max, first),
+                false => reader.slice_for_consumer(offset, self.bound(ends), max, first),
+            };
+            read.map_err(|e| of_log(&e))
+        };
         if !self.read_committed {
             return Ok((slice()?, None));
         }
@@ -189,7 +197,9 @@ impl Plan {
     }
 
     pub fn is_enough(&self, r: &Reading) -> bool {
-        r.urgent || r.bytes >= self.min_bytes
+        r.urgent
+            || r.bytes >= self.min_bytes
+            || (self.has_quota && 2 * r.bytes >= u64::from(self.max_bytes.max(1)))
     }
 
     /// Copies the topic names, because a fetch may wait for long and must not hold its frame. A session's names are copies
@@ -240,6 +250,9 @@ impl Plan {
     /// Builds the response. An incremental one leaves out unchanged partitions.
     pub fn respond(&self, broker: &Broker, head: &Head, r: &mut Reading) -> FetchResponse {
         self.count(broker, head.access(broker).quiet(), r);
+        if self.has_quota {
+            head.charge(QuotaKey::ConsumerByteRate, r.bytes as usize);
+        }
         let session = match self.mode {
             Mode::Sessionless => 0,
             Mode::New(id) | Mode::Incremental(id) => id,

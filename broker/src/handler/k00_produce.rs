@@ -31,6 +31,7 @@ use crate::topic_admin;
 use crate::topics::{TopicEntry, is_internal};
 use crate::workers::Task;
 use crate::{flow, limits};
+use metadata::quota::QuotaKey;
 use protocol::ids::TopicId;
 use protocol::message::k00_produce::request::{PartitionProduceData, TopicProduceData};
 use protocol::message::k00_produce::response::{
@@ -473,7 +474,11 @@ pub fn handle(
     }
     let from_admin = head.client_id.as_ref().is_some_and(|c| *c == "__admin_client");
     let origin = Origin::Client { moves_epoch: Generation::of_produce(head.version).adds };
-    match transactional::check(broker, peer, head, origin, &request) {
+    let check = transactional::check(broker, peer, head, origin, &request);
+    if head.meters.is_some() && !matches!(check, Check::Wait) {
+        head.charge(QuotaKey::ProducerByteRate, r.position());
+    }
+    match check {
         Check::Go => {}
         Check::Wait => return Ok(Step::Retry),
         Check::Refused(code) => {
@@ -505,9 +510,14 @@ fn go_on(
 ) -> Step {
     let (own, head, mailbox) = (broker.clone(), head.kept(), peer.mailbox.clone());
     let (broker, claim, mut early) = (broker.clone(), peer.claim.clone(), peer.early.take());
+    let meters = head.meters.clone();
     let mut turn = move |mut effort: Effort| {
         let ctx = Request { broker: &own, mailbox: &mailbox, number, version, acks, from_admin, origin };
-        ctx.append_all((&request, &topics), &mut done, &mut early, &mut effort)?;
+        let mut append = || ctx.append_all((&request, &topics), &mut done, &mut early, &mut effort);
+        match &meters {
+            Some(meters) => meters.timed(append)?,
+            None => append()?,
+        }
         Ok((answer(&own, &head, &request, std::mem::take(&mut done), None), std::mem::take(&mut early)))
     };
     let rest = async move {

@@ -6,6 +6,7 @@
 //! Differs:
 //! - A response ends at a batch boundary where that is cheap to find.
 //! - The old offsets of a cold topic come from its table (`fetch::cold`), uncompressed and without markers or aborted records.
+//! - Over its quota, a client gets its records and the wait. Kafka's empty response can starve consumers that share a quota.
 //! - A follower serves only consumers of its own rack.
 //! - A fetch with a replica id closes the connection, because followers fetch on the peer port (`peer::leader`).
 //! - A leader that is cut off refuses a fetch that it has no records for (`request::old_metadata`).
@@ -55,7 +56,9 @@ pub fn handle(
         }
     };
     peer.worked(wanted.len() * 8 * PARKED_BYTES);
+    let quota_bytes = head.fetch_bytes_max();
     let max_bytes = q.max_bytes.min(broker.config.fetch_max_bytes).max(0) as u32;
+    let max_bytes = quota_bytes.map_or(max_bytes, |most| most.min(max_bytes));
     let mut plan = Plan {
         mode,
         wanted,
@@ -65,6 +68,7 @@ pub fn handle(
         rack: Rack::of(broker, head.listener, &q.rack_id, now_ms),
         peer_rack: PeerRack::of(broker.config.rack.as_deref(), Some(&q.rack_id)),
         sees_end: false,
+        has_quota: quota_bytes.is_some(),
     };
     let asker = Asker { broker, mailbox: &peer.mailbox };
     let mut reading = plan.read_all(head.access(broker), asker);

@@ -74,6 +74,7 @@ async fn create(broker: &Broker, name: &str) -> Result<TopicId, topic_admin::Fai
 
 async fn named(
     broker: &Broker,
+    head: &Head,
     access: Access<'_>,
     name: &str,
     may_make: &mut usize,
@@ -96,6 +97,10 @@ async fn named(
     }
     // Fail at once without a quorum, so that the client gets the leaders of the other topics without delay.
     if !broker.metadata.is_alone() && !broker.metadata.quorum().has_quorum {
+        return Err(ErrorCode::LEADER_NOT_AVAILABLE);
+    }
+    // The client asks again, and by then its quota may have room.
+    if !head.admit_auto_creation(broker.config.num_partitions as usize) {
         return Err(ErrorCode::LEADER_NOT_AVAILABLE);
     }
     *may_make -= 1;
@@ -175,9 +180,9 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> Repo
             _ if by_id => {
                 access.topic_by_id(Op::Describe, TopicId(t.topic_id)).map_err(|e| (None, t.topic_id, e))
             }
-            Some(name) => {
-                named(&broker, access, name, &mut may_make).await.map_err(|e| (Some(name), Uuid::ZERO, e))
-            }
+            Some(name) => named(&broker, &head, access, name, &mut may_make)
+                .await
+                .map_err(|e| (Some(name), Uuid::ZERO, e)),
             None => Err((None, Uuid::ZERO, ErrorCode::INVALID_REQUEST)),
         });
     }

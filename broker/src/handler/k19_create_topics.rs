@@ -25,6 +25,9 @@ use std::sync::Arc;
 /// The approximate size of one topic's configs in the response.
 const DESCRIBED_BYTES: usize = 3 * 1024;
 
+/// The first version whose clients know THROTTLING_QUOTA_EXCEEDED.
+const KNOWS_QUOTA: i16 = 6;
+
 struct Plan {
     assignment: Vec<Vec<BrokerId>>,
     configs: Vec<(String, String)>,
@@ -118,6 +121,7 @@ fn described(broker: &Broker, set: &[(String, String)], replicas: usize) -> Vec<
 
 async fn create(
     broker: &Broker,
+    head: &Head,
     access: Access<'_>,
     t: &CreatableTopic,
     rehearsal: Option<&mut Image>,
@@ -139,6 +143,7 @@ async fn create(
         topic_admin::rehearse(image, &Command::CreateTopic { name, id, assignment, configs })?;
         return Ok((id, p));
     }
+    head.admit_mutations(p.assignment.len(), KNOWS_QUOTA)?;
     let is_chosen = t.replication_factor != -1 || !t.assignments.is_empty();
     let id = topic_admin::create(broker, &t.name, p.assignment.clone(), p.configs.clone(), is_chosen).await?;
     Ok((id, p))
@@ -168,7 +173,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: CreateTopicsRequest) -> 
         } else if twice.contains(&t.name) {
             Err((ErrorCode::INVALID_REQUEST, "the topic stands twice in the request".to_string()))
         } else {
-            create(&broker, creator, t, rehearsal.as_mut(), &mut partitions_left).await
+            create(&broker, &head, creator, t, rehearsal.as_mut(), &mut partitions_left).await
         };
         if !q.validate_only {
             access.changed(Op::Create, Kind::Topic, &t.name, "", topic_admin::code_of(&result));

@@ -27,6 +27,8 @@ use std::time::Duration;
 /// This API's key, and its first version with ids.
 const KEY: i16 = 20;
 const BY_ID: i16 = 6;
+/// The first version whose clients know THROTTLING_QUOTA_EXCEEDED.
+const KNOWS_QUOTA: i16 = 5;
 /// How long the sole writer may take beyond its wait for the last rows.
 const SOLE_WRITER_WAIT: Duration = Duration::from_secs(15);
 
@@ -154,7 +156,9 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteTopicsRequest) -> 
     let mut found = Vec::with_capacity(times.len());
     for ((name, id), n) in &times {
         found.push(match n {
-            1 => caught_up.clone().and_then(|()| find(access, *name, *id)),
+            1 => caught_up.clone().and_then(|()| find(access, *name, *id)).and_then(|topic| {
+                head.admit_mutations(topic.state.partitions.len(), KNOWS_QUOTA).map(|()| topic)
+            }),
             // A topic that is named twice gets one error, as in Kafka.
             _ => Err((ErrorCode::INVALID_REQUEST, "the topic stands twice in the request".to_string())),
         });

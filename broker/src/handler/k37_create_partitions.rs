@@ -14,8 +14,12 @@ use protocol::message::k37_create_partitions::{CreatePartitionsRequest, CreatePa
 use protocol::{ErrorCode, Str};
 use std::sync::Arc;
 
+/// The first version whose clients know THROTTLING_QUOTA_EXCEEDED.
+const KNOWS_QUOTA: i16 = 3;
+
 async fn grow(
     broker: &Broker,
+    head: &Head,
     topic: &TopicEntry,
     t: &CreatePartitionsTopic,
     validate_only: bool,
@@ -49,6 +53,7 @@ async fn grow(
         }
     };
     if !validate_only {
+        head.admit_mutations(added, KNOWS_QUOTA)?;
         let command = Command::CreatePartitions { id: topic.id, added: assignment, have: Some(have) };
         topic_admin::propose(broker, command).await?;
     }
@@ -70,7 +75,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: CreatePartitionsRequest)
                 Err((ErrorCode::INVALID_REQUEST, "the topic stands twice in the request".to_string()))
             }
             Ok(topic) => {
-                let result = grow(&broker, &topic, t, q.validate_only, &mut partitions_left).await;
+                let result = grow(&broker, &head, &topic, t, q.validate_only, &mut partitions_left).await;
                 if !q.validate_only {
                     let detail = format!("{} partitions", t.count);
                     access.changed(Op::Alter, Kind::Topic, &t.name, &detail, topic_admin::code_of(&result));

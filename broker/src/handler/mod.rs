@@ -46,6 +46,7 @@ pub mod k45_alter_partition_reassignments;
 pub mod k46_list_partition_reassignments;
 pub mod k47_offset_delete;
 pub mod k48_describe_client_quotas;
+pub mod k49_alter_client_quotas;
 pub mod k50_describe_user_scram_credentials;
 pub mod k51_alter_user_scram_credentials;
 pub mod k55_describe_quorum;

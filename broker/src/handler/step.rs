@@ -16,6 +16,8 @@ pub enum Step {
     Fetch(Box<ParkedFetch>),
     /// Handle the same frame again when the mailbox says so.
     Retry,
+    /// Handle the same frame again when the pause of its quota is over.
+    Throttled,
     /// Handle the same frame again with a claim of so many bytes.
     NeedsRoom(usize),
     Appending(Box<pending_produce::Appending>),

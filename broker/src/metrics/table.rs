@@ -50,6 +50,8 @@ table! {
         "Large requests that waited, because their client or all clients held their share of queued.max.request.bytes";
     REQUEST_MEMORY_CUT_OFF: Counter "lipno_request_memory_cut_off_total" []
         "Connections that were closed because they held too much of queued.max.request.bytes, or held it too long while others waited";
+    QUOTA_WAITS: Counter "lipno_quota_wait_milliseconds_total" ["quota" "entity"]
+        "Time for which connections were paused, or told to come again, because of a quota; the entity is the one that it was set for";
     STATE_REFUSED: Counter "lipno_state_refused_total" ["kind"]
         "Requests that were refused because the memory for groups, transactions or producers is full";
     HTTP_REFUSED: Counter "lipno_http_refused_total" ["limit"]

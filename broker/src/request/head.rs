@@ -4,6 +4,7 @@ use super::CloseConnection;
 use crate::broker::Broker;
 use crate::limits;
 use crate::net::out::{Answer, Out, Slices, encode_frame};
+use crate::quotas::ClientMeters;
 use crate::room::{self, Listed, NoRoom};
 use crate::security::{Access, Who};
 use bytes::Bytes;
@@ -32,6 +33,8 @@ pub struct Head {
     pub long_names: Option<Arc<LongNames>>,
     /// Bytes that its response may take; see `need`.
     pub room: usize,
+    /// `None` if no quota applies to the client.
+    pub meters: Option<Arc<ClientMeters>>,
 }
 
 impl Head {
@@ -73,6 +76,11 @@ impl Head {
         Ok(request)
     }
 
+    #[inline]
+    fn wait_ms(&self) -> i32 {
+        self.meters.as_ref().map_or(0, |meters| meters.wait_ms())
+    }
+
     fn encode<M: Message>(
         &self,
         m: &M,
@@ -81,7 +89,8 @@ impl Head {
         encoded: Option<Encoded>,
     ) -> Answer {
         let mut a = Answer { slices, ..Answer::default() };
-        let how = Answering { long_names: self.long_names.as_deref(), bytes_max, encoded };
+        let how =
+            Answering { long_names: self.long_names.as_deref(), bytes_max, encoded, wait_ms: self.wait_ms() };
         encode_frame(&mut a.head, &mut a.gaps, self.correlation, self.header_version(), m, self.version, how);
         a
     }
@@ -95,8 +104,10 @@ impl Head {
     #[inline]
     pub fn write<M: Message>(&self, out: &mut Out, m: &M, slices: &mut Slices) {
         match self.long_names {
-            None => out.push(self.correlation, self.header_version(), m, self.version, slices),
-            Some(_) => out.append(self.answer(m, std::mem::take(slices))),
+            None if self.wait_ms() == 0 => {
+                out.push(self.correlation, self.header_version(), m, self.version, slices)
+            }
+            _ => out.append(self.answer(m, std::mem::take(slices))),
         }
     }
 

@@ -4,6 +4,7 @@ mod close;
 pub mod early_batches;
 mod head;
 pub(crate) mod leader_hint;
+mod metering;
 pub mod old_metadata;
 mod peer;
 pub(crate) mod repeats;

@@ -2,6 +2,7 @@
 
 use crate::limits;
 use crate::net::memory::Claim;
+use crate::quotas::ClientMeters;
 use crate::request::early_batches::EarlyBatches;
 use crate::request::old_metadata::Patience;
 use crate::security::Who;
@@ -25,6 +26,8 @@ pub struct Peer {
     /// The request at the front has waited for metadata; see `leader_hint::awaits_news`.
     pub has_awaited_news: Cell<bool>,
     pub patience: Patience,
+    /// Those of its latest request, if the cluster had quotas then.
+    pub(crate) meters: RefCell<Option<Arc<ClientMeters>>>,
     /// The memory that was granted to the request at the front, if it is large.
     pub claim: Option<Arc<Claim>>,
     /// Bytes that a client's request may take without a claim.
@@ -45,6 +48,7 @@ impl Peer {
             early,
             has_awaited_news,
             patience,
+            meters: RefCell::default(),
             claim: None,
             unclaimed_room: limits::LIGHT_BYTES_MAX,
             work,

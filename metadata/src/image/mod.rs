@@ -20,6 +20,7 @@ use crate::SharedLake;
 use crate::machine::closing::Closed;
 use crate::map::Map;
 use crate::mirror::{Mirror, MirroredTopic};
+use crate::quota::{QuotaEntity, QuotaValues};
 use crate::security::Security;
 use crate::sums::Sums;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition, Uuid};
@@ -29,7 +30,7 @@ use std::sync::Arc;
 
 /// The highest metadata level (version of the rules in `machine::apply`) that this release supports. Single-broker releases have
 /// 0.
-pub const LEVEL: u32 = MIRROR_LEVEL;
+pub const LEVEL: u32 = QUOTA_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
@@ -60,6 +61,8 @@ pub const STATE_LEVEL: u32 = 11;
 pub const QUIET_LEVEL: u32 = 12;
 /// Topics can be copies of another cluster's. The first mirror raises the level to this one.
 pub const MIRROR_LEVEL: u32 = 13;
+/// Clients can have quotas. The first one raises the level to this one.
+pub const QUOTA_LEVEL: u32 = 14;
 /// The topic config that says whether a table goes to outer catalogs.
 pub const PUBLISH_CONFIG: &str = "lake.publish";
 /// The default replication factor, if there are enough brokers.
@@ -122,6 +125,8 @@ pub struct Image {
     pub saves: Arc<Saves>,
     #[serde(default, with = "object", skip_serializing_if = "Map::is_empty")]
     pub mirrors: Map<String, Arc<Mirror>>,
+    #[serde(default, with = "pairs", skip_serializing_if = "Map::is_empty")]
+    pub quotas: Map<QuotaEntity, Arc<QuotaValues>>,
     /// Derived from the other fields, so that a new topic need not be compared with every other.
     #[serde(skip)]
     pub sums: Sums,

@@ -248,6 +248,7 @@ pub fn join(image: &mut Image, saved: &Image, survivor: BrokerId, is_newer: bool
         let of_others = saved.configs.iter().filter(|(resource, _)| resource.topic().is_none());
         of_others.for_each(|(resource, values)| image.set_configs(resource.clone(), (**values).clone()));
         image.registry.topic = saved.registry.topic;
+        image.quotas = saved.quotas.clone();
     }
     image.level = image.level.max(saved.level);
     image.made = image.made.max(saved.made);

@@ -4,6 +4,7 @@
 
 use crate::image::{Image, Resource, Saves};
 use crate::map::Map;
+use crate::quota::QuotaEntity;
 use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -16,6 +17,8 @@ struct Changes {
     gone_configs: Vec<Resource>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     gone_mirrors: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    gone_quotas: Vec<QuotaEntity>,
 }
 
 fn is_secret(resource: &Resource) -> bool {
@@ -62,9 +65,11 @@ fn between(now: &Image, before: &Image) -> Changes {
     let ((cold, c), (closed, d)) = (changes(&now.cold, &before.cold), changes(&now.closed, &before.closed));
     let (configs, gone_configs) = changes(&now.configs, &before.configs);
     let (mirrors, gone_mirrors) = changes(&now.mirrors, &before.mirrors);
+    let (quotas, gone_quotas) = changes(&now.quotas, &before.quotas);
     Changes {
-        image: Image { topics, lake, cold, closed, configs, mirrors, ..numbers(now) },
+        image: Image { topics, lake, cold, closed, configs, mirrors, quotas, ..numbers(now) },
         gone_mirrors,
+        gone_quotas,
         gone: [a, b, c, d],
         gone_configs,
     }
@@ -72,10 +77,11 @@ fn between(now: &Image, before: &Image) -> Changes {
 
 /// Whether a save of `now` would have anything that one of `before` lacks.
 pub fn differs(now: &Image, before: &Image) -> bool {
-    let Changes { image: i, gone, gone_configs, gone_mirrors } = between(now, before);
+    let Changes { image: i, gone, gone_configs, gone_mirrors, gone_quotas } = between(now, before);
     let changed = i.topics.len() + i.lake.len() + i.cold.len() + i.closed.len() + i.configs.len();
     let mirrors = i.mirrors.len() + gone_mirrors.len();
-    changed + mirrors + gone_configs.len() + gone.iter().map(Vec::len).sum::<usize>() > 0
+    let quotas = i.quotas.len() + gone_quotas.len();
+    changed + mirrors + quotas + gone_configs.len() + gone.iter().map(Vec::len).sum::<usize>() > 0
         || (now.next_producer_id, now.registry, now.level)
             != (before.next_producer_id, before.registry, before.level)
         || !Arc::ptr_eq(&now.security, &before.security)
@@ -113,7 +119,7 @@ pub fn secret(image: &Image) -> serde_json::Result<Vec<u8>> {
 
 /// Applies what `public` gave. Call `Image::loaded` after the last.
 pub fn apply_public(image: &mut Image, json: &[u8]) -> serde_json::Result<()> {
-    let Changes { image: new, gone: [topics, lake, cold, closed], gone_configs, gone_mirrors } =
+    let Changes { image: new, gone: [topics, lake, cold, closed], gone_configs, gone_mirrors, gone_quotas } =
         serde_json::from_slice(json)?;
     let old = std::mem::take(image);
     *image = Image {
@@ -123,6 +129,7 @@ pub fn apply_public(image: &mut Image, json: &[u8]) -> serde_json::Result<()> {
         closed: old.closed,
         configs: old.configs,
         mirrors: old.mirrors,
+        quotas: old.quotas,
         names: old.names,
         ..numbers(&new)
     };
@@ -140,6 +147,7 @@ pub fn apply_public(image: &mut Image, json: &[u8]) -> serde_json::Result<()> {
     follow(&mut image.closed, &new.closed, &closed);
     follow(&mut image.configs, &new.configs, &gone_configs);
     follow(&mut image.mirrors, &new.mirrors, &gone_mirrors);
+    follow(&mut image.quotas, &new.quotas, &gone_quotas);
     Ok(())
 }
 

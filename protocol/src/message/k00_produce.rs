@@ -190,7 +190,7 @@ pub mod response {
             w.array(flex, Some(&self.responses), |w, x| {
                 x.encode(w, v);
             });
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             if flex {
                 w.uvarint(0 + u32::from(v >= 10 && !self.node_endpoints.is_empty()));
                 if v >= 10 && !self.node_endpoints.is_empty() {

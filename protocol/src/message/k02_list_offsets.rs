@@ -182,7 +182,7 @@ pub mod response {
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v >= 2 {
-                w.i32(self.throttle_time_ms);
+                w.throttle_time(self.throttle_time_ms);
             }
             w.array(flex, Some(&self.topics), |w, x| {
                 x.encode(w, v);

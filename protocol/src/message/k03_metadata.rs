@@ -186,7 +186,7 @@ pub mod response {
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             if v >= 3 {
-                w.i32(self.throttle_time_ms);
+                w.throttle_time(self.throttle_time_ms);
             }
             w.array(flex, Some(&self.brokers), |w, x| {
                 x.encode(w, v);

@@ -196,7 +196,7 @@ pub mod response {
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v >= 2 {
-                w.i32(self.throttle_time_ms);
+                w.throttle_time(self.throttle_time_ms);
             }
             w.i16(self.error_code);
             w.i32(self.generation_id);

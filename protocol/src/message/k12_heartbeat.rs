@@ -94,7 +94,7 @@ pub mod response {
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             if v >= 1 {
-                w.i32(self.throttle_time_ms);
+                w.throttle_time(self.throttle_time_ms);
             }
             w.i16(self.error_code);
             if flex {

@@ -92,7 +92,7 @@ pub mod response {
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             if v >= 1 {
-                w.i32(self.throttle_time_ms);
+                w.throttle_time(self.throttle_time_ms);
             }
             w.array(flex, Some(&self.groups), |w, x| {
                 x.encode(w, v);

@@ -123,7 +123,7 @@ pub mod response {
                 x.encode(w, v);
             });
             if v >= 1 {
-                w.i32(self.throttle_time_ms);
+                w.throttle_time(self.throttle_time_ms);
             }
             if flex {
                 w.uvarint(

@@ -255,7 +255,7 @@ pub mod response {
         #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             if v >= 4 {
                 w.i16(self.error_code);
             }

@@ -110,7 +110,7 @@ pub mod response {
         #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             w.i16(self.error_code);
             w.string(flex, self.error_message.as_ref());
             w.array(flex, Some(&self.resources), |w, x| {

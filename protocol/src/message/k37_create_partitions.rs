@@ -161,7 +161,7 @@ pub mod response {
         #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             w.array(flex, Some(&self.results), |w, x| {
                 x.encode(w, v);
             });

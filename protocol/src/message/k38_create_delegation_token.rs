@@ -184,7 +184,7 @@ pub mod response {
             w.i64(self.max_timestamp_ms);
             w.string(flex, Some(&self.token_id));
             w.bytes(flex, Some(&self.hmac));
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             if flex {
                 w.no_tags();
             }

@@ -81,7 +81,7 @@ pub mod response {
             let flex = v >= 2;
             w.i16(self.error_code);
             w.i64(self.expiry_timestamp_ms);
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             if flex {
                 w.no_tags();
             }

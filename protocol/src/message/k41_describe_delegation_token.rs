@@ -120,7 +120,7 @@ pub mod response {
             w.array(flex, Some(&self.tokens), |w, x| {
                 x.encode(w, v);
             });
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             if flex {
                 w.no_tags();
             }

@@ -159,7 +159,7 @@ pub mod response {
 
         #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             if v >= 1 {
                 w.bool(self.allow_replication_factor_change);
             }

@@ -129,7 +129,7 @@ pub mod response {
         #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i16(self.error_code);
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             w.array(false, Some(&self.topics), |w, x| {
                 x.encode(w, v);
             });

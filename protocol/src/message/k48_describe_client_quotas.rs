@@ -127,7 +127,7 @@ pub mod response {
         #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             w.i16(self.error_code);
             w.string(flex, self.error_message.as_ref());
             w.array(flex, self.entries.as_deref(), |w, x| {

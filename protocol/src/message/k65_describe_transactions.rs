@@ -72,7 +72,7 @@ pub mod response {
 
         #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             w.array(true, Some(&self.transaction_states), |w, x| {
                 x.encode(w, v);
             });

@@ -161,7 +161,7 @@ pub mod response {
 
         #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             w.i16(self.error_code);
             w.string(true, self.error_message.as_ref());
             w.string(true, self.member_id.as_ref());

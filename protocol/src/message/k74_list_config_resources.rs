@@ -73,7 +73,7 @@ pub mod response {
 
         #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             w.i16(self.error_code);
             w.array(true, Some(&self.config_resources), |w, x| {
                 x.encode(w, v);

@@ -127,7 +127,7 @@ pub mod response {
 
         #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
             w.i16(self.error_code);
             w.string(true, self.error_message.as_ref());
             w.no_tags();

@@ -226,8 +226,10 @@ fn only_a_request_gets_stand_ins_and_its_answer_has_the_names_again() {
     let mut r = Reader::of_request(&src, 1);
     let (stand_in, names) = (r.name(false, TOPIC_NAME_MAX).unwrap().unwrap(), r.take_long_names());
     assert!(stand_in.len() < 270);
-    let (mut out, how) =
-        (bytes::BytesMut::new(), Answering { long_names: names.as_deref(), bytes_max: 700, encoded: None });
+    let (mut out, how) = (
+        bytes::BytesMut::new(),
+        Answering { long_names: names.as_deref(), bytes_max: 700, ..Answering::PLAIN },
+    );
     Writer::answering(&mut out, &mut Vec::new(), how)
         .array(false, Some(&vec![stand_in; 1_000]), |w, x| w.string(false, Some(x)));
     assert_eq!(out[4..], src.repeat(3), "nothing is written behind the item that passes the bound");

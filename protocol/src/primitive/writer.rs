@@ -32,12 +32,14 @@ pub struct Answering<'a> {
     /// Once the buffer has more bytes, no further item of a list is written. The caller must then throw it away.
     pub bytes_max: usize,
     pub encoded: Option<Encoded>,
+    /// How long a quota pauses the client.
+    pub wait_ms: i32,
 }
 
 impl Answering<'_> {
     /// Everything is written as it is.
     pub const PLAIN: Answering<'static> =
-        Answering { long_names: None, bytes_max: usize::MAX, encoded: None };
+        Answering { long_names: None, bytes_max: usize::MAX, encoded: None, wait_ms: 0 };
 }
 
 pub struct Writer<'a> {
@@ -83,6 +85,11 @@ impl<'a> Writer<'a> {
     }
     pub fn i32(&mut self, v: i32) {
         self.out.put_i32(v);
+    }
+    /// A response's `throttle_time_ms`.
+    #[inline]
+    pub fn throttle_time(&mut self, own_ms: i32) {
+        self.i32(if self.how.wait_ms > 0 { self.how.wait_ms } else { own_ms });
     }
     pub fn u32(&mut self, v: u32) {
         self.out.put_u32(v);

@@ -41,6 +41,7 @@ pub const fn needs(key: i16) -> Option<&'static [(Op, Kind)]> {
         42 => &[(Delete, Group)],
         47 => &[(Delete, Group), (Read, Topic)],
         48 | 74 => &[(DescribeConfigs, Cluster)],
+        49 => &[(AlterConfigs, Cluster)],
         65 => &[(Describe, TransactionalId), (Describe, Topic)],
         66 => &[(Describe, TransactionalId)],
         68 => &[(Read, Group), (Describe, Topic)],
@@ -50,7 +51,7 @@ pub const fn needs(key: i16) -> Option<&'static [(Op, Kind)]> {
 
 /// Whether the API is an administrator's, whose changes the audit log must have.
 pub const fn administers(key: i16) -> bool {
-    matches!(key, 19..=21 | 27 | 30 | 31 | 33 | 37 | 42..=45 | 47 | 51 | 64 | 80 | 81)
+    matches!(key, 19..=21 | 27 | 30 | 31 | 33 | 37 | 42..=45 | 47 | 49 | 51 | 64 | 80 | 81)
 }
 
 const _: () = {

@@ -333,6 +333,10 @@ impl Client {
         match answer.status() {
             StatusCode::OK => body_of(answer).await.map(Bytes::from).map_err(ClientError::NoAnswer),
             status if status.is_server_error() => Err(ClientError::NoAnswer(self.refusal(answer).await)),
+            StatusCode::TOO_MANY_REQUESTS => Err(ClientError::Code {
+                code: protocol::ErrorCode::THROTTLING_QUOTA_EXCEEDED,
+                message: self.refusal(answer).await,
+            }),
             _ => Err(ClientError::refused(self.refusal(answer).await)),
         }
     }

@@ -18,6 +18,7 @@ pub(crate) mod moves;
 mod position;
 pub mod produce;
 pub mod profile;
+pub mod quota;
 mod registered;
 pub mod restore;
 pub mod schema;
@@ -94,6 +95,7 @@ pub enum Command {
     Secure(SecureArgs),
     User(UserArgs),
     Acl(AclArgs),
+    Quota(quota::QuotaArgs),
     Profile(profile::ProfileArgs),
     /// Print the script with which a shell completes commands and flags: source <(lipno completion bash)
     Completion {

@@ -5,10 +5,12 @@
 use super::auth::rights::Caller;
 use super::console::kafka;
 use super::console::request::Failure;
+use axum::http::StatusCode;
 use bytes::Bytes;
 use client::{Client, ClientError, Destination, Transport};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use protocol::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::message::k10_find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 
@@ -33,6 +35,15 @@ pub async fn receiver(caller: &Caller, to: Destination<'_>) -> Result<BrokerId, 
     Ok(if found.error_code == 0 { BrokerId(found.node_id) } else { broker.me })
 }
 
+fn client_error(Failure(status, why): Failure) -> ClientError {
+    match status {
+        StatusCode::TOO_MANY_REQUESTS => {
+            ClientError::Code { code: ErrorCode::THROTTLING_QUOTA_EXCEEDED, message: why }
+        }
+        _ => ClientError::NoAnswer(why),
+    }
+}
+
 struct Inside(Caller);
 
 impl Transport for Inside {
@@ -42,7 +53,7 @@ impl Transport for Inside {
         frame: Bytes,
     ) -> BoxFuture<'a, Result<Bytes, ClientError>> {
         let passed = async move { kafka::pass(&self.0, receiver(&self.0, to).await?, frame).await };
-        passed.map(|answer| answer.map_err(|Failure(_, why)| ClientError::NoAnswer(why))).boxed()
+        passed.map(|answer| answer.map_err(client_error)).boxed()
     }
 
     fn finds_brokers(&self) -> bool {
@@ -52,5 +63,10 @@ impl Transport for Inside {
 
 /// A client that asks in the caller's name.
 pub fn client(caller: Caller) -> Client<'static> {
-    Client::new(Inside(caller), "lipno")
+    client_with_id(caller, "lipno")
+}
+
+/// The same with a client id of its own, for which a quota can be set.
+pub fn client_with_id(caller: Caller, client_id: &'static str) -> Client<'static> {
+    Client::new(Inside(caller), client_id)
 }

@@ -1,4 +1,4 @@
-// Users, ACLs, and the newest refusals of the audit log.
+// Users, ACLs, quotas, and the newest refusals of the audit log.
 //
 // `action` makes a button, from its text and CSS class, that opens a form whose submission calls `run`. A form's
 // `confirm` is a name that the user must type first.
@@ -10,6 +10,7 @@ import { Head, badge, empty, html, loaded, name, notice, pager, search, table, t
 import { here, link } from "../route.js";
 import { useState } from "../vendor/hooks.js";
 import { useMessages } from "./messages.js";
+import { Quotas } from "./quotas.js";
 
 const OPERATIONS = [
   "Read",
@@ -216,6 +217,7 @@ function tabBody(tab) {
   const { shut, has_audit_log, may } = current.session;
   // `shut` is set if the visitor has not logged in and other machines can reach this port, unless console.enable=true.
   if (shut) return empty("Users and ACLs are not shown here");
+  if (tab === "quotas") return html`<${Quotas} />`;
   if (tab !== "refusals") return tab === "acls" ? html`<${Acls} />` : html`<${Users} />`;
 
   if (!has_audit_log) return empty("The audit log is off", "Set audit.enable=true on the brokers to have one.");
@@ -227,6 +229,7 @@ export function Access({ tab }) {
   const views = [
     { title: "Users", href: link(["access"]), isShown: tab === "" },
     { title: "ACLs", href: link(["access", "acls"]), isShown: tab === "acls" },
+    { title: "Quotas", href: link(["access", "quotas"]), isShown: tab === "quotas" },
     { title: "Refusals", href: link(["access", "refusals"]), isShown: tab === "refusals" },
   ];
 

@@ -31,11 +31,11 @@ pub const ACCESS: &str = "/kafka/v1/access";
 const FETCH: i16 = 1;
 const FETCH_VERSION: i16 = 12;
 /// Fetch, ListOffsets, Metadata, OffsetFetch, FindCoordinator, DescribeGroups, ListGroups, DescribeConfigs,
-/// ListPartitionReassignments and ConsumerGroupDescribe.
-const READING: [i16; 10] = [FETCH, 2, 3, 9, 10, 15, 16, 32, 46, 69];
+/// ListPartitionReassignments, DescribeClientQuotas and ConsumerGroupDescribe.
+const READING: &[i16] = &[FETCH, 2, 3, 9, 10, 15, 16, 32, 46, 48, 69];
 /// Produce, OffsetCommit, CreateTopics, DeleteTopics, DeleteRecords, InitProducerId, CreatePartitions, DeleteGroups,
-/// IncrementalAlterConfigs, AlterPartitionReassignments and ConsumerGroupHeartbeat.
-const CHANGING: [i16; 11] = [0, 8, 19, 20, 21, 22, 37, 42, 44, 45, 68];
+/// IncrementalAlterConfigs, AlterPartitionReassignments, AlterClientQuotas and ConsumerGroupHeartbeat.
+const CHANGING: &[i16] = &[0, 8, 19, 20, 21, 22, 37, 42, 44, 45, 49, 68];
 /// A fetch's answer is copied here, and its wait takes one of the port's turns.
 const FETCH_BYTES_MAX: i32 = 4 << 20;
 const FETCH_WAIT_MS_MAX: i32 = 1_000;

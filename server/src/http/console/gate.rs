@@ -5,7 +5,7 @@
 //! - No answer is cached, or taken for anything but JSON.
 
 use super::request::Failure;
-use super::routes::{ACLS, SQL, USERS};
+use super::routes::{ACLS, QUOTAS, SQL, USERS};
 use super::{Console, session};
 use crate::http::auth::guard;
 use crate::http::auth::rights::Caller;
@@ -38,7 +38,7 @@ pub fn refusal(
     let (path, headers) = (request.uri().path(), request.headers());
     let has_logged_in = request.extensions().get::<Caller>().is_some_and(|c| c.has_logged_in);
     // Only the name of the topic can be escaped in a path that has matched, so the other parts are as in the table.
-    let is_private = [USERS, ACLS, SQL].contains(&path) || path.split('/').nth(5) == Some("messages");
+    let is_private = [USERS, ACLS, QUOTAS, SQL].contains(&path) || path.split('/').nth(5) == Some("messages");
     if headers.get("sec-fetch-site").is_some_and(|site| site == "cross-site" || site == "same-site") {
         Some("a page of another origin may not use the console".into())
     } else if changes && config.console.is_read_only {

@@ -5,9 +5,11 @@
 use super::questions::{self, Question};
 use super::request::{Failure, missing, unavailable};
 use crate::http::auth::rights::Caller;
+use axum::http::StatusCode;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
+use lipno_broker::connection::local::quota_wait_seconds;
 use lipno_broker::peer::Form;
 use lipno_broker::peer::ask::AskError;
 use lipno_broker::topics::TopicEntry;
@@ -59,6 +61,9 @@ pub async fn pass(caller: &Caller, to: BrokerId, frame: Bytes) -> Result<Bytes, 
         questions::ask::<()>(broker, to, question, questions::WORK).await.map(|((), answer)| answer)
     };
     answer.map_err(|e| match e {
+        AskError::Refused(why) if quota_wait_seconds(&why).is_some() => {
+            Failure(StatusCode::TOO_MANY_REQUESTS, why)
+        }
         AskError::Refused(why) => unavailable(why),
         e => unavailable(format!("broker {} did not answer, so the outcome is unknown: {e}", to.0)),
     })

@@ -20,6 +20,7 @@ mod messages;
 mod overview;
 pub(super) mod pages;
 pub mod questions;
+mod quotas;
 pub(super) mod request;
 mod reset;
 mod routes;

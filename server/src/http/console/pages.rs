@@ -42,6 +42,7 @@ static FILES: &[(&str, &[u8])] = files![
     "pages/mirrors.js",
     "pages/overview.js",
     "pages/queries.js",
+    "pages/quotas.js",
     "pages/reset.js",
     "pages/rows.js",
     "pages/samples.js",

@@ -56,6 +56,7 @@ impl From<Failed> for Failure {
             E::NON_EMPTY_GROUP | E::UNKNOWN_MEMBER_ID | E::REBALANCE_IN_PROGRESS => {
                 (StatusCode::CONFLICT, "the group has members: stop its consumers first")
             }
+            E::THROTTLING_QUOTA_EXCEEDED => (StatusCode::TOO_MANY_REQUESTS, "a quota is used up for now"),
             E::POLICY_VIOLATION => (StatusCode::CONFLICT, "a config or a limit forbids it"),
             E::REQUEST_TIMED_OUT => (
                 StatusCode::SERVICE_UNAVAILABLE,

@@ -1,7 +1,7 @@
 //! The table of the console's interface.
 
 use super::{
-    Console, access, brokers, groups, messages, overview, reset, schemas, send, session, sql, tables,
+    Console, access, brokers, groups, messages, overview, quotas, reset, schemas, send, session, sql, tables,
 };
 use super::{encode, topic_changes, topics, upload};
 use crate::http::api::routes::{Doc, Route, route};
@@ -19,6 +19,7 @@ const REBALANCE: &str = "/console/v1/rebalance";
 const DRAIN: &str = "/console/v1/brokers/{node}/drain";
 pub(super) const USERS: &str = "/console/v1/users";
 pub(super) const ACLS: &str = "/console/v1/acls";
+pub(super) const QUOTAS: &str = "/console/v1/quotas";
 pub(super) const SQL: &str = "/console/v1/sql";
 const DESCRIBE: Need = Need::Cluster(Op::Describe);
 const ALTER: Need = Need::Cluster(Op::Alter);
@@ -106,6 +107,10 @@ pub(super) static ROUTES: &[Route<Console>] = &[
     route("GET", ACLS, DESCRIBE, "`search`, `page`", "the ACLs", || get(access::acls)),
     route("POST", ACLS, ALTER, AN_ACL, "adds an ACL", || post(access::add_acl)),
     route("DELETE", ACLS, ALTER, "`confirm` (the ACL's principal); body: the ACL", "removes an ACL", || delete(access::remove_acl)),
+    route("GET", QUOTAS, Need::Cluster(Op::DescribeConfigs), "`search`, `page`", "the quotas", || get(quotas::list)),
+    route("POST", QUOTAS, Need::Cluster(Op::AlterConfigs),
+        "body: `entity` with `user`, `client-id` or `ip`, where null is the default; `values` as text, where null removes one",
+        "changes quotas", || post(quotas::alter)),
 ];
 
 pub fn documented() -> impl Iterator<Item = &'static Doc> {

@@ -74,6 +74,7 @@ fn described(console: &Console, caller: &Caller, headers: &HeaderMap) -> Value {
         "may": {
             "describe_cluster": on_cluster(Op::Describe),
             "alter_cluster": on_cluster(Op::Alter),
+            "alter_cluster_configs": on_cluster(Op::AlterConfigs),
             "create_topics": on_cluster(Op::Create) || access.may_some_topic(Op::Create),
             "write_topics": access.may_some_topic(Op::Write),
             "read_audit_log": broker.audit.is_on() && access.may(Op::Read, Kind::Topic, audit::TOPIC),

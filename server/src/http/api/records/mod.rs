@@ -15,7 +15,7 @@ use crate::http::console::request::{Failure, Params, bad, missing, unavailable};
 use crate::http::inside;
 use axum::extract::{Path, Request, State};
 use axum::http::header::{
-    AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, ORIGIN, PROXY_AUTHORIZATION,
+    AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, ORIGIN, PROXY_AUTHORIZATION, RETRY_AFTER,
 };
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -24,6 +24,7 @@ use axum::{Extension, Json, Router};
 use body::{BodyForm, Posted};
 use bytes::Bytes;
 use client::{Batcher, Client, ClientError, NewTopic, Producer};
+use lipno_broker::connection::local::quota_wait_seconds;
 use lipno_broker::limits::HTTP_BODY_BYTES_MAX;
 use lipno_broker::security::Op;
 use lipno_broker::topics::TopicEntry;
@@ -40,6 +41,7 @@ pub const PREFIX: &str = "/topics/";
 const UNPACKED_BYTES_MAX: usize = 4 * HTTP_BODY_BYTES_MAX;
 /// Below the port's own limit, so that the answer can say which records are stored.
 const WAIT: Duration = Duration::from_secs(20);
+const CLIENT_ID: &str = "lipno-http";
 const PROXY_ANSWER: &str = "application/vnd.kafka.v2+json";
 const TAKES: &str = "`key`, `partition`, `header` (`NAME=VALUE`, or the name of a request header to copy); body: one record, JSON \
                      lines, or the REST Proxy's `records`";
@@ -137,6 +139,9 @@ fn failure(error: ClientError) -> Failure {
         ClientError::Code { code: ErrorCode::INVALID_RECORD | ErrorCode::CORRUPT_MESSAGE, .. } => {
             Failure(StatusCode::UNPROCESSABLE_ENTITY, error.to_string())
         }
+        ClientError::Code { code: code @ ErrorCode::THROTTLING_QUOTA_EXCEEDED, message } => {
+            (code, message).into()
+        }
         ClientError::Code { code, message } if !ClientError::from(code).is_passing() => {
             (code, message).into()
         }
@@ -172,7 +177,7 @@ async fn send(
     records: &[Posted<'_>],
     headers: &[(&str, Option<&[u8]>)],
 ) -> Result<Stored, Failure> {
-    let client = inside::client(caller.clone());
+    let client = inside::client_with_id(caller.clone(), CLIENT_ID);
     let topic = topic(caller, &client, name).await?;
     if let Some(partition) =
         records.iter().filter_map(|record| record.partition).find(|index| !topic.has(*index))
@@ -207,7 +212,7 @@ async fn send(
         (Some(base), _) => json!({ "partition": place.partition, "offset": base + i64::from(place.index), "error_code": null, "error": null }),
         // The REST Proxy has 2 for an error that is worth another try, and 1 for others.
         (None, failure) => {
-            let is_passing = failure.as_ref().is_some_and(|failure| failure.0.is_server_error());
+            let is_passing = failure.as_ref().is_some_and(|failure| failure.0.is_server_error() || failure.0 == StatusCode::TOO_MANY_REQUESTS);
             json!({ "partition": null, "offset": null, "error_code": 1 + i32::from(is_passing), "error": "not acknowledged" })
         }
     });
@@ -275,5 +280,6 @@ async fn store(
     let why = format!("{:.500}", failure.1);
     let answer =
         json!({ "error_code": error_code(&failure), "message": why, "error": why, "offsets": offsets });
-    (failure.0, content_type, Json(answer)).into_response()
+    let retry_after = quota_wait_seconds(&why).map(|seconds| [(RETRY_AFTER, seconds.to_string())]);
+    (failure.0, content_type, retry_after, Json(answer)).into_response()
 }
