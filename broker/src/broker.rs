@@ -60,6 +60,8 @@ pub struct Broker {
     pub(crate) workers: Workers,
     pub metrics: Metrics,
     pub passwords: Passwords,
+    /// Set before any client is served, if the configs name an identity provider.
+    pub issuer: std::sync::OnceLock<crate::security::issuer::Issuer>,
     pub audit: Audit,
     /// Topics that wait for their last rows to be in the lake.
     pub hurry: Hurry,
@@ -122,6 +124,7 @@ impl Broker {
             workers: Workers::default(),
             metrics: Metrics::new(),
             passwords: Passwords::new(config.security.failed_delay_ms),
+            issuer: Default::default(),
             audit: Audit::new(&config.audit, clock),
             hurry: Hurry::default(),
             cold: ColdReads::new(&config.lake),

@@ -16,6 +16,7 @@ mod listen;
 mod loading;
 mod log_filter;
 mod mirror;
+mod oidc;
 pub mod program;
 mod questions;
 mod quota_text;

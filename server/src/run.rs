@@ -23,12 +23,13 @@ use lipno_broker::broker::Broker;
 use lipno_broker::cleaner::Cleaner;
 use lipno_broker::clock::Clock;
 use lipno_broker::config::dynamic::Live;
-use lipno_broker::config::{BrokerConfig, ListenerAddress};
+use lipno_broker::config::{BrokerConfig, ListenerAddress, Secret};
 use lipno_broker::connection::listener::{self, NetworkThread};
 use lipno_broker::coordinator::Coordinators;
 use lipno_broker::groups::Groups;
 use lipno_broker::net::admission::Net;
 use lipno_broker::replicas::{Dir, Replicas, open_dir};
+use lipno_broker::security::issuer::Issuer;
 use lipno_broker::security::{audit, tls};
 use lipno_broker::transactions::{Txns, hanging};
 use lipno_broker::{housekeeping, limits, metrics, peer};
@@ -170,6 +171,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let threads = network_threads(&broker)?;
     let mut tasks = vec![peer::start(&broker, &threads), tokio::spawn(cluster::watch::run(broker.clone()))];
     tasks.extend(tls::watch(broker.clone(), files.certificates()).map_err(other)?);
+    tasks.extend(start_issuer(&broker, &files, &member.secret));
     starting.during(files.import_users(&broker)).await.map_err(other)?;
     starting.during(member.ready(broker.me, ready)).await?;
     let audit = audit::start(&broker).map_err(other)?;
@@ -187,6 +189,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         mirrors.clone(),
         recorder,
         &member.secret,
+        files.issuer.clone(),
         &relayed,
     );
     let mut http_threads = Vec::from_iter(start_sql(&broker, &sql, &files, &service, &mut tasks));
@@ -211,6 +214,13 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         _locks,
         _member: member,
     })
+}
+
+/// Makes the verifier of tokens and reads its keys, if there is an identity provider.
+fn start_issuer(broker: &Arc<Broker>, files: &Files, secret: &Secret) -> Option<tokio::task::JoinHandle<()>> {
+    let config = broker.config.security.issuer.clone()?;
+    broker.issuer.get_or_init(|| Issuer::new(config, secret.clone(), broker.clock));
+    Some(tokio::spawn(crate::oidc::keys::run(broker.clone(), files.issuer.clone()?)))
 }
 
 /// Starts `lipno-sql` and serves its private port, if it is to run.

@@ -16,6 +16,7 @@ import { Topic } from "./pages/topic.js";
 import { Topics } from "./pages/topics.js";
 import { Head, badge, empty, html, loaded, name, notice } from "./parts.js";
 import { here, link } from "./route.js";
+import { beginSignOn, finishSignOn, signOn } from "./sign_on.js";
 import { useErrorBoundary, useLayoutEffect, useState } from "./vendor/hooks.js";
 import { render } from "./vendor/preact.js";
 
@@ -95,9 +96,10 @@ function Theme() {
 
 const brand = html`<a class="brand" href="#/"><img src="console/icon.svg" alt="" width="26" height="26" />Lipno</a>`;
 
-/** @param {{ error?: string }} props */
-function Login({ error }) {
-  const [refusal, setRefusal] = useState("");
+/** @param {{ error?: string, hasSignOn: boolean }} props */
+function Login({ error, hasSignOn }) {
+  const [refusal, setRefusal] = useState(signOn.failure);
+  const leave = () => beginSignOn().catch((failure) => setRefusal(reason(failure)));
 
   /** @param {SubmitEvent} event */
   const submit = (event) => {
@@ -112,10 +114,11 @@ function Login({ error }) {
 
   return html`<main class="login">${brand}<form class="card" onSubmit=${submit}>
     <${Head} title="Log in" />
+    ${hasSignOn && html`<button type="button" class="primary" onClick=${leave}>Use single sign-on</button>`}
     ${field("User", { name: "user", autocomplete: "username", required: true, autofocus: true })}
     ${field("Password", { name: "password", type: "password", autocomplete: "current-password", required: true })}
     ${notice("bad", [error ?? refusal])}
-    <button class="primary">Log in</button>
+    <button class=${hasSignOn ? undefined : "primary"}>Log in</button>
   </form></main>`;
 }
 
@@ -189,11 +192,14 @@ function App() {
   /** @type {Loaded<Session>} A short wait, because a broker's machine may be gone without closing its connections. */
   const { data: session, error } = useData("session", {}, { waitMs: 8000 });
   if (!session) return html`<main class="login">${brand}${loaded({ error }, () => null)}</main>`;
-  if (session.needs_login || here().parts[0] === "login") return html`<${Login} error=${error} />`;
+  if (session.needs_login || here().parts[0] === "login") {
+    return html`<${Login} error=${error} hasSignOn=${session.has_sign_on} />`;
+  }
 
   current.session = session;
   return html`<${Frame} session=${session} error=${error} />`;
 }
 
 document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "auto";
+await finishSignOn();
 render(html`<${App} />`, /** @type {HTMLElement} */ (document.getElementById("app")));

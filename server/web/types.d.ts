@@ -12,6 +12,7 @@ type Loaded<T> = { data?: T; error?: string };
 type Session = {
   needs_login: boolean;
   has_logins: boolean;
+  has_sign_on: boolean;
   principal: string | null;
   can_log_out: boolean;
   node_id: number;

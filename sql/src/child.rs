@@ -50,6 +50,14 @@ pub struct Hello {
     /// The id of the broker that runs this process.
     pub broker: Option<i32>,
     pub tls: Option<Certificate>,
+    /// The shell's user, if `lipno sql` has got a token for it.
+    pub login: Option<GivenLogin>,
+}
+
+#[derive(Deserialize)]
+pub struct GivenLogin {
+    pub user: String,
+    pub password: String,
 }
 
 #[derive(Deserialize)]

@@ -115,7 +115,12 @@ impl Args {
                 Login { user: "ANONYMOUS".into(), address: None, proof: Proof::None }
             }
         };
-        let given_login = self.login()?.map(Arc::new);
+        let with_token = hello.login.map(|given| Login {
+            user: given.user.into(),
+            address: None,
+            proof: Proof::Password(given.password, None.into()),
+        });
+        let given_login = self.login()?.or(with_token).map(Arc::new);
         let process_login =
             given_login.clone().filter(|_| !is_owner).unwrap_or_else(|| Arc::new(default_login()));
 

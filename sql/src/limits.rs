@@ -4,6 +4,8 @@
 pub const STATEMENT_BYTES_MAX: usize = 1 << 20;
 /// A message before the login.
 pub const STARTUP_BYTES_MAX: usize = 10_000;
+/// A password, which may be a token with many claims.
+pub const PASSWORD_BYTES_MAX: usize = 16_000;
 pub const TOKENS_MAX: usize = 200_000;
 /// Operators in a row, as in `a OR b OR c`, because the parser makes a tree of this depth.
 pub const CHAIN_MAX: usize = 10_000;

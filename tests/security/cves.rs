@@ -184,7 +184,7 @@ fn cve_2026_118952_a_prefix_is_not_hidden_by_those_that_overlap_it() {
     }
 }
 
-/// Also CVE-2026-110985 and CVE-2026-110952. Lipno has no OAUTHBEARER, so it must not seem to check tokens.
+/// Also CVE-2026-110985 and CVE-2026-110952. Without an issuer to check them against, no token logs in.
 #[test]
 fn cve_2026_33557_no_token_logs_in() {
     let s = Secured::start(&["sasl.enabled.mechanisms=OAUTHBEARER,PLAIN"]);

@@ -308,6 +308,16 @@ pub enum Rule {
     PausedConnectionIsIdle,
     /// Other brokers are held to the default quotas.
     BrokersHaveQuotas,
+    /// A token's header chooses the algorithm, whatever its key is for.
+    TokenChoosesAlgorithm,
+    /// A token of any issuer logs in.
+    IssuerUnchecked,
+    /// A token for any audience logs in.
+    AudienceUnchecked,
+    /// A token that is about to expire gives a session of the length 0, which means one without an end.
+    SessionLengthZero,
+    /// A key that the issuer no longer lists still counts.
+    WithdrawnKeyCounts,
 }
 
 impl Rule {

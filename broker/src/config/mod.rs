@@ -23,6 +23,7 @@ pub mod first_users;
 mod first_users_test;
 pub mod group;
 pub mod imports;
+pub mod issuer;
 pub mod lake;
 pub mod listeners;
 pub mod mirrors;

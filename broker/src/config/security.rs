@@ -9,6 +9,7 @@
 use super::broker::{Reader, absolute};
 use super::definitions::words;
 use super::first_users::{FirstUsers, Inline, JaasScope};
+use super::issuer::{CONSOLE_CLIENT, ConsoleClient, IssuerConfig};
 use super::listeners::{self, Names, Protocol, is_loopback};
 use super::prefixed::Prefixed;
 use super::source::bitnami::Bitnami;
@@ -76,6 +77,9 @@ pub struct SecurityConfig {
     pub rules_max_age_ms: u64,
     pub failed_delay_ms: i64,
     pub first_users: FirstUsers,
+    /// The identity provider, whose tokens log in.
+    pub issuer: Option<IssuerConfig>,
+    pub console_client: Option<ConsoleClient>,
 }
 
 impl SecurityConfig {
@@ -142,7 +146,12 @@ impl<'a> Reading<'a> {
                 self.refused.extend(read.err());
             }
         }
-        let others = [self.http(&mut config), self.peer(&mut config, names, peer), self.rights(&mut config)];
+        let others = [
+            self.http(&mut config),
+            self.peer(&mut config, names, peer),
+            self.rights(&mut config),
+            self.sign_on(&mut config),
+        ];
         self.refused.extend(others.into_iter().filter_map(Result::err));
         config
     }
@@ -155,8 +164,7 @@ impl<'a> Reading<'a> {
         is_local: bool,
     ) -> Result<(), ConfigError> {
         let Protocol { has_tls, has_sasl } = protocol;
-        let sasl =
-            has_sasl.then(|| self.sasl(name, has_tls || is_local, &mut config.first_users)).transpose();
+        let sasl = has_sasl.then(|| self.sasl(name, has_tls || is_local, config)).transpose();
         let mut tls = has_tls.then(|| self.tls(name, None, has_sasl)).transpose()?;
         if let Some(tls) = &mut tls {
             config.first_users.faults.extend(self.follow_bitnami(name, has_sasl, tls).err());
@@ -217,42 +225,107 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// `is_private`: nobody on the network can read what this listener's clients send.
-    fn mechanisms(&mut self, name: &str, is_private: bool) -> Result<Vec<Mechanism>, ConfigError> {
-        const KEY: &str = "sasl.enabled.mechanisms";
-        const SERVED: &str = "Lipno has PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512";
-        let Some(text) = self.values.get(name, KEY).filter(|text| !text.is_empty()) else {
-            return Ok(Mechanism::ALL.into_iter().filter(|m| is_private || *m != Mechanism::Plain).collect());
-        };
-        let mut served = Vec::new();
-        for word in words(&text).map(str::to_uppercase) {
-            match Mechanism::named(&word) {
-                Some(mechanism) if served.contains(&mechanism) => {}
-                Some(mechanism) => served.push(mechanism),
-                None if matches!(word.as_str(), "GSSAPI" | "OAUTHBEARER") => {
-                    self.remarks.push(format!("the listener {name} does not offer {word}: {SERVED}"));
-                }
-                None => return Err(ConfigError::invalid(KEY, &text, SERVED)),
+    /// Takes the issuer of this listener as the broker's. The error says why the listener can check no token.
+    fn issuer(&mut self, name: &str, config: &mut SecurityConfig) -> Result<bool, String> {
+        let Some(own) = IssuerConfig::read(self.values, name)? else { return Ok(false) };
+        match &config.issuer {
+            Some(first) if first.claims == own.claims && first.keys_url == own.keys_url => {}
+            Some(_) => {
+                return Err(
+                    "its sasl.oauthbearer.* differ from another listener's, and a broker has one issuer"
+                        .into(),
+                );
+            }
+            None => {
+                self.remarks.extend(own.remark());
+                config.issuer = Some(own);
             }
         }
-        if served.is_empty() { Err(ConfigError::invalid(KEY, &text, SERVED)) } else { Ok(served) }
+        Ok(true)
+    }
+
+    /// `is_private`: nobody on the network can read what this listener's clients send.
+    fn mechanisms(
+        &mut self,
+        name: &str,
+        is_private: bool,
+        config: &mut SecurityConfig,
+    ) -> Result<Vec<Mechanism>, ConfigError> {
+        const KEY: &str = "sasl.enabled.mechanisms";
+        const SERVED: &str = "Lipno has PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER";
+        const NO_ISSUER: &str =
+            "it needs sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience";
+        let Some(text) = self.values.get(name, KEY).filter(|text| !text.is_empty()) else {
+            let mut usual =
+                Vec::from_iter(Mechanism::ALL.into_iter().filter(|m| is_private || *m != Mechanism::Plain));
+            match self.issuer(name, config) {
+                Ok(has_issuer) => usual.extend((has_issuer && is_private).then_some(Mechanism::Bearer)),
+                Err(why) => {
+                    self.remarks.push(format!("the listener {name} does not offer OAUTHBEARER: {why}"))
+                }
+            }
+            return Ok(usual);
+        };
+
+        let mut served = Vec::new();
+        let mut why = SERVED.to_string();
+        for word in words(&text).map(str::to_uppercase) {
+            let usable = match Mechanism::named(&word) {
+                Some(Mechanism::Bearer) => self
+                    .issuer(name, config)
+                    .and_then(|has| has.then_some(Mechanism::Bearer).ok_or(NO_ISSUER.into())),
+                Some(mechanism) => Ok(mechanism),
+                None if word == "GSSAPI" => Err(SERVED.into()),
+                None => return Err(ConfigError::invalid(KEY, &text, SERVED)),
+            };
+            match usable {
+                Ok(mechanism) if served.contains(&mechanism) => {}
+                Ok(mechanism) => served.push(mechanism),
+                Err(reason) => {
+                    self.remarks.push(format!("the listener {name} does not offer {word}: {reason}"));
+                    why = reason;
+                }
+            }
+        }
+        if served.is_empty() { Err(ConfigError::invalid(KEY, &text, why)) } else { Ok(served) }
+    }
+
+    /// The issuer of the HTTP port, which is that of the listeners if they have one, and the console's client there.
+    fn sign_on(&mut self, config: &mut SecurityConfig) -> Result<(), ConfigError> {
+        if config.issuer.is_none()
+            && config.is_secured()
+            && let Err(why) = self.issuer(HTTP, config)
+        {
+            self.remarks.push(format!("the HTTP port takes no tokens of an identity provider: {why}"));
+        }
+
+        let refused = |why: String| ConfigError::invalid(CONSOLE_CLIENT, self.r.text(CONSOLE_CLIENT), why);
+        if self.r.optional(CONSOLE_CLIENT).is_some()
+            && !config.http_login_required
+            && !matches!(config.acls, AclWish::On(_))
+        {
+            return Err(refused("needs an HTTP port with logins: set http.login.required=true".into()));
+        }
+        config.console_client = ConsoleClient::read(self.r, config.issuer.as_ref()).map_err(refused)?;
+        Ok(())
     }
 
     fn sasl(
         &mut self,
         name: &str,
         is_private: bool,
-        users: &mut FirstUsers,
+        config: &mut SecurityConfig,
     ) -> Result<SaslConfig, ConfigError> {
         const REAUTH: &str = "connections.max.reauth.ms";
         const FRAME: &str = "sasl.server.max.receive.size";
-        let mechanisms = self.mechanisms(name, is_private || self.bitnami.has_users())?;
+        let mechanisms = self.mechanisms(name, is_private || self.bitnami.has_users(), config)?;
         let mut reauth_ms = Vec::new();
         for mechanism in &mechanisms {
             let own = self.values.own(name, &format!("{}.{REAUTH}", mechanism.name()));
             reauth_ms.push((*mechanism, number(REAUTH, own.or(self.values.get(name, REAUTH)))?));
         }
-        self.users(name, &mechanisms, users)?;
+        let with_passwords = Vec::from_iter(mechanisms.iter().copied().filter(|m| *m != Mechanism::Bearer));
+        self.users(name, &with_passwords, &mut config.first_users)?;
         let frame_max = number::<usize>(FRAME, self.values.get(name, FRAME))?.min(LOGIN_FRAME_BYTES_MAX);
         Ok(SaslConfig { mechanisms, reauth_ms, frame_max })
     }

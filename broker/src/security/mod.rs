@@ -1,9 +1,10 @@
-//! Encryption (`tls`), authentication (`login`, `names`, `tokens`), authorization (`Access`) and the audit log (`audit`).
+//! Encryption (`tls`), authentication (`login`, `issuer`, `names`, `tokens`), authorization (`Access`) and the audit log (`audit`).
 
 mod access;
 pub mod acls;
 pub mod audit;
 mod authorizer;
+pub mod issuer;
 pub mod login;
 pub mod names;
 pub mod passwords;

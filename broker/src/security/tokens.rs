@@ -5,8 +5,10 @@
 //! - Nothing is stored, so what one broker issued is valid on all, also after a restart.
 //! - Nothing in a token is read before its signature is checked.
 //!
-//! Pure: keys and time come in as values. Used by the server's `http::auth` and `cli::client`.
+//! Time comes in as a value. Used by the server's `http::auth` and `cli::client`.
 
+use super::issuer::claims::Identity;
+use crate::broker::Broker;
 use crate::config::Secret;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -20,6 +22,8 @@ pub const PASS: &str = "lipno-pass-";
 /// The last parameter of a query.
 const TICKET: &str = "lipno-ticket=";
 
+/// No user has this stamp.
+const NO_PASSWORD: u64 = 0;
 const HOUR_MS: i64 = 3_600_000;
 /// A token is renewed without the password for so long after the login.
 const RENEWED_MS_MAX: i64 = 24 * HOUR_MS;
@@ -58,6 +62,23 @@ impl Token {
     /// For somebody who has just shown the password.
     pub fn new(user: String, stamp: u64, now_ms: i64) -> Token {
         Token { user, stamp, login_ms: now_ms, end_ms: now_ms.saturating_add(HOUR_MS) }
+    }
+
+    /// For somebody who has shown a token of the identity provider. It ends with that, and is not renewed here.
+    pub fn of_issuer(identity: Identity) -> Token {
+        Token { user: identity.user, stamp: NO_PASSWORD, login_ms: i64::MIN, end_ms: identity.end_ms }
+    }
+
+    pub fn is_of_issuer(&self) -> bool {
+        self.stamp == NO_PASSWORD
+    }
+
+    /// The key that signs this token and its tickets.
+    pub fn key(&self, broker: &Broker) -> Secret {
+        match broker.issuer.get().filter(|_| self.is_of_issuer()) {
+            Some(issuer) => issuer.session_key.clone(),
+            None => Secret::new(broker.replicas.authorizer.security().users.key()),
+        }
     }
 
     /// Renews for a whole hour or not at all, because clients would renew ever shorter tokens ever faster.

@@ -4,6 +4,7 @@
 //!
 //! Used by `run`.
 
+use crate::oidc::Web;
 use lipno_broker::broker::Broker;
 use lipno_broker::config::first_users::Chosen;
 use lipno_broker::config::security::{HTTP, PEER};
@@ -12,7 +13,7 @@ use lipno_broker::config::{BrokerConfig, Secret};
 use lipno_broker::connection::listener::ListenerConfig;
 use lipno_broker::security::Who;
 use lipno_broker::security::audit::Outcome;
-use lipno_broker::security::tls::{ClientAuth, Tls, TlsConfig};
+use lipno_broker::security::tls::{ClientAuth, ClientTls, Tls, TlsConfig};
 use lipno_broker::security::users;
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -29,6 +30,8 @@ pub struct Files {
     listeners: BTreeMap<String, Arc<Tls>>,
     pub http: Option<Arc<Tls>>,
     pub peer: Option<Arc<Tls>>,
+    /// For the calls to the identity provider, if there is one.
+    pub(crate) issuer: Option<Web>,
     users: Chosen,
 }
 
@@ -140,7 +143,10 @@ impl Files {
             tls.client_auth = ClientAuth::Requested;
         }
         let (http, peer) = (load(HTTP, &http)?, load(PEER, &security.peer_certificates)?);
-        Ok(Files { listeners, http, peer, users: first_users(config)? })
+        let issuer = security.issuer.as_ref().map(|issuer| Web::new(&ClientTls::read(&issuer.tls)?));
+        let issuer =
+            issuer.transpose().map_err(|why| format!("the certificates for the issuer of tokens: {why}"))?;
+        Ok(Files { listeners, http, peer, issuer, users: first_users(config)? })
     }
 
     /// The certificates of all ports.

@@ -5,11 +5,12 @@
 //! - No redirect leads out of TLS.
 //! - The cluster's secret is never sent, only a pass for the one request.
 
+use crate::cli::bearer::BearerFlags;
 use crate::cli::profile::Profiles;
 use crate::cli::{self, health};
 use crate::cluster::{entry, notes};
 use bytes::Bytes;
-use client::ClientError;
+use client::{ClientError, Tokens};
 use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
 use lipno_broker::security::tls::{self, Password, TlsConfig, Trust};
@@ -66,6 +67,9 @@ pub struct Remote {
     /// File with the password of --cert-file and of its key
     #[arg(long, global = true, value_name = "FILE")]
     cert_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    #[serde(skip_serializing_if = "BearerFlags::is_empty")]
+    pub(super) bearer: BearerFlags,
 }
 
 impl Remote {
@@ -76,15 +80,27 @@ impl Remote {
         user: Option<String>,
         password_file: Option<PathBuf>,
         ca_file: Option<PathBuf>,
+        bearer: BearerFlags,
     ) -> Remote {
-        Remote { profile, http, user, password_file, ca_file, ..Remote::default() }
+        Remote { profile, http, user, password_file, ca_file, bearer, ..Remote::default() }
     }
 
     /// Those of them that were given, with their values.
     pub(super) fn given(&self) -> Vec<(&'static str, PathBuf)> {
-        let texts = [("--profile", &self.profile), ("--http", &self.http), ("--user", &self.user)];
+        let texts = [
+            ("--profile", &self.profile),
+            ("--http", &self.http),
+            ("--user", &self.user),
+            ("--token-url", &self.bearer.token_url),
+            ("--token-scope", &self.bearer.token_scope),
+            ("--token-audience", &self.bearer.token_audience),
+        ];
         let texts = texts.map(|(flag, text)| (flag, text.as_ref().map(PathBuf::from)));
-        let files = [("--password-file", self.password_file.clone()), ("--ca-file", self.ca_file.clone())];
+        let files = [
+            ("--password-file", self.password_file.clone()),
+            ("--ca-file", self.ca_file.clone()),
+            ("--token-file", self.bearer.token_file.clone()),
+        ];
         texts.into_iter().chain(files).filter_map(|(flag, value)| Some((flag, value?))).collect()
     }
 
@@ -100,7 +116,11 @@ impl Remote {
         let ca_file = trusting.ca_file.clone();
         let ca_password_file = trusting.ca_password_file.clone();
         let password_file = self.password_file.clone();
-        let login = if self.user.is_some() || !self.cert_file.is_empty() { self } else { saved };
+        let login = if self.user.is_some() || !self.cert_file.is_empty() || !self.bearer.is_empty() {
+            self
+        } else {
+            saved
+        };
         let password_file = password_file.or(login.password_file.clone());
         Ok(Remote { profile: None, http, ca_file, ca_password_file, password_file, ..login })
     }
@@ -119,6 +139,7 @@ impl Remote {
             &mut self.ca_file,
             &mut self.ca_password_file,
             &mut self.cert_password_file,
+            &mut self.bearer.token_file,
         ];
         for path in
             files.into_iter().flatten().chain(&mut self.cert_file).filter(|path| *path != Path::new("-"))
@@ -155,13 +176,19 @@ impl Remote {
                 Client::new(url(address), config.as_ref())
             }
         };
-        match (&self.user, &self.password_file) {
-            (Some(user), Some(file)) => {
-                client.proof = Proof::Password(user.clone(), password("--password-file", file)?)
-            }
+        let login = match (&self.user, &self.password_file) {
+            (Some(user), Some(file)) => Some((user.clone(), password("--password-file", file)?)),
+            (None, None) => None,
+            _ => return Err("--user and --password-file are needed together".into()),
+        };
+        let ca_password_file = self.ca_password_file.as_deref().filter(|_| self.bearer.token_url.is_some());
+        let ca_password = store_password("--ca-password-file", ca_password_file)?;
+
+        match (self.bearer.tokens(login.as_ref(), self.ca_file.as_deref(), &ca_password)?, login) {
+            (Some(tokens), _) => client.proof = Proof::Token(tokens),
+            (None, Some((user, password))) => client.proof = Proof::Password(user, password),
             (None, None) if self.cert_file.is_empty() => {}
             (None, None) => client.proof = Proof::None(String::new()),
-            _ => return Err("--user and --password-file are needed together".into()),
         }
         Ok(Client { flags: self, ..client })
     }
@@ -182,7 +209,7 @@ pub(super) fn read(flag: &str, path: &Path) -> Result<Vec<u8>, String> {
     read.map(|_| bytes).map_err(|e| format!("{flag} {}: {e}", path.display()))
 }
 
-fn password(flag: &str, file: &Path) -> Result<Secret, String> {
+pub(super) fn password(flag: &str, file: &Path) -> Result<Secret, String> {
     let whole = Secret::new(read(flag, file)?);
     let text = whole.reveal_text().ok_or_else(|| format!("{flag} {} is not UTF-8", file.display()))?;
     Ok(Secret::new(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])))
@@ -198,6 +225,7 @@ enum Proof {
     None(String),
     Owner(Secret),
     Password(String, Secret),
+    Token(Arc<dyn Tokens>),
 }
 
 pub struct Client {
@@ -269,8 +297,12 @@ impl Client {
         Some((user, password.reveal_text()?))
     }
 
+    pub(super) fn tokens(&self) -> Option<Arc<dyn Tokens>> {
+        if let Proof::Token(tokens) = &self.proof { Some(tokens.clone()) } else { None }
+    }
+
     pub(super) fn has_only_certificate(&self) -> bool {
-        !self.flags.cert_file.is_empty() && self.flags.user.is_none()
+        !self.flags.cert_file.is_empty() && matches!(self.proof, Proof::None(_))
     }
 
     /// The same trust and client certificate for Kafka's listeners.
@@ -306,7 +338,10 @@ impl Client {
     /// `is_first`: no redirect has led here.
     fn connections(&self, has_tls: bool, is_first: bool) -> Result<reqwest::Client, String> {
         // One's own broker is asked at a loopback address, which its certificate need not name.
-        let is_own = is_first && self.flags.http.is_none() && self.flags.user.is_none();
+        let is_own = is_first
+            && self.flags.http.is_none()
+            && self.flags.user.is_none()
+            && self.flags.bearer.is_empty();
         let client = match if has_tls { self.trust(!is_own)? } else { None } {
             Some(config) => builder().use_preconfigured_tls(config),
             None => builder().tls_built_in_root_certs(has_tls),
@@ -314,12 +349,17 @@ impl Client {
         client.build().map_err(|e| told(&e))
     }
 
-    fn with_login(&self, request: RequestBuilder, pass: Option<&str>) -> RequestBuilder {
-        match (&self.proof, pass) {
+    async fn with_login(
+        &self,
+        request: RequestBuilder,
+        pass: Option<&str>,
+    ) -> Result<RequestBuilder, String> {
+        Ok(match (&self.proof, pass) {
+            (Proof::Token(tokens), _) => request.bearer_auth(tokens.token().await?),
             (Proof::Password(user, password), _) => request.basic_auth(user, password.reveal_text()),
             (_, Some(pass)) => request.bearer_auth(pass),
             _ => request,
-        }
+        })
     }
 
     /// Posts a Kafka request, and returns the response.
@@ -327,7 +367,10 @@ impl Client {
         let client = self.lasting.get_or_init(|| self.connections(self.url.starts_with("https://"), true));
         let request =
             client.as_ref().map_err(ClientError::refused)?.post(format!("{}{target}", self.url)).body(frame);
-        let request = self.with_login(request, self.pass(&Method::POST, target).as_deref());
+        let request = self
+            .with_login(request, self.pass(&Method::POST, target).as_deref())
+            .await
+            .map_err(ClientError::refused)?;
         let answer = request.send().await.map_err(|e| ClientError::NoAnswer(told(&e)))?;
 
         match answer.status() {
@@ -355,7 +398,7 @@ impl Client {
             Some(body) => request.header("content-type", "application/json").body(body.to_string()),
             None => request,
         };
-        let request = self.with_login(request, pass);
+        let request = self.with_login(request, pass).await?;
         request.send().await.map_err(|e| match told(&e) {
             why if why.contains("UnknownIssuer") => {
                 format!("{why}; --ca-file names the certificates to trust")
@@ -435,7 +478,7 @@ impl Client {
         match (body.get("error").or(body.get("message")).and_then(Value::as_str), &self.proof) {
             (Some(why), Proof::None(unread)) if status == StatusCode::UNAUTHORIZED => {
                 format!(
-                    "{why}\nGive the broker's --config, or --user and --password-file, or --cert-file{unread}"
+                    "{why}\nGive the broker's --config, or --user and --password-file, or --token-file, or --cert-file{unread}"
                 )
             }
             (Some(why), _) => why.to_string(),

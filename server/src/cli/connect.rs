@@ -78,15 +78,15 @@ fn security(http: &HttpClient, about: &About, listener: &Listener) -> Result<Opt
         password: password.into(),
     });
 
+    let takes_token = listener.mechanisms.iter().any(|name| name == "OAUTHBEARER");
+    let login = login.map(Sasl::Password).or(http.tokens().filter(|_| takes_token).map(Sasl::Bearer));
+
     let is_by_certificate = http.has_only_certificate() && listener.asks_for_certificate;
     let needs_no_login = listener.mechanisms.is_empty() && (!about.has_logged_in || is_by_certificate);
     if login.is_none() && !needs_no_login {
         return Ok(None);
     }
-    Ok(Some(Security {
-        tls: listener.has_tls.then(|| http.tls_for_listeners()).transpose()?,
-        login: login.map(Sasl::Password),
-    }))
+    Ok(Some(Security { tls: listener.has_tls.then(|| http.tls_for_listeners()).transpose()?, login }))
 }
 
 async fn at_listener(

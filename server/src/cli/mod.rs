@@ -2,6 +2,7 @@
 
 mod access;
 pub mod acl;
+mod bearer;
 pub mod broker;
 pub(crate) mod client;
 pub mod cluster;

@@ -1,6 +1,7 @@
 //! `lipno sql`: finds the broker as other commands do, and becomes the shell of `lipno-sql`.
 
-use super::client::Remote;
+use super::bearer::BearerFlags;
+use super::client::{Remote, whole};
 use super::{Args, SameConfigs, health};
 use crate::sql;
 use base64::Engine;
@@ -37,6 +38,8 @@ pub struct SqlArgs {
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
     #[command(flatten)]
+    bearer: BearerFlags,
+    #[command(flatten)]
     configs: SameConfigs,
 }
 
@@ -66,17 +69,36 @@ async fn hello(args: &Args) -> Result<Value, String> {
     )
 }
 
+/// A token as the shell's password, and the user that the broker takes it for.
+async fn token_login(remote: Remote, args: &Args) -> Result<Value, String> {
+    let http = remote.client(args).await?;
+    let token = http.tokens().ok_or("no token was asked for")?.token().await?;
+    let rights =
+        whole(http.send(reqwest::Method::GET, "/sql/v1/rights", &[("topic", String::new())]).await?).await?;
+
+    let principal = rights.get("principal").and_then(Value::as_str).unwrap_or_default();
+    Ok(json!({ "user": principal.strip_prefix("User:").unwrap_or(principal), "password": token }))
+}
+
 impl SqlArgs {
     /// Returns only if the shell cannot be started.
     pub async fn run(self, before: Args) -> Result<String, String> {
         let mut shell = Command::new(sql::program().ok_or(sql::MISSING)?);
         let args = self.configs.after(before);
-        let remote = Remote::of_sql(self.profile, self.http, self.user, self.password_file, self.ca_file)
-            .with_profile(&args)?;
-        match &remote.http {
-            Some(address) => shell.env_remove(HELLO).args(["--http", address]),
-            None => shell.env(HELLO, hello(&args).await?.to_string()),
+        let mut remote =
+            Remote::of_sql(self.profile, self.http, self.user, self.password_file, self.ca_file, self.bearer)
+                .with_profile(&args)?;
+        let mut hello = match &remote.http {
+            Some(_) => json!({}),
+            None => hello(&args).await?,
         };
+        if let (false, Some(hello)) = (remote.bearer.is_empty(), hello.as_object_mut()) {
+            hello.insert("login".into(), token_login(remote.clone(), &args).await?);
+            remote.user = None;
+            remote.password_file = None;
+        }
+
+        shell.env(HELLO, hello.to_string()).args(remote.http.iter().flat_map(|address| ["--http", address]));
         for (flag, value) in [
             ("--user", remote.user.map(PathBuf::from)),
             ("--password-file", remote.password_file),

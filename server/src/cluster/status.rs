@@ -231,6 +231,7 @@ impl Status {
                 troubles::SCHEDULED,
                 troubles::KEPT_FILES,
                 troubles::SET_ASIDE,
+                troubles::ISSUER,
             ]
             .into_iter()
             .any(|kind| t.is(kind))

@@ -8,9 +8,9 @@
 //! Spawned by `run`. `troubles` turns the findings into sentences.
 
 use super::troubles::{
-    CATALOGS, COLD, COORDINATOR, DAMAGE, DOUBT, FILES, FULL, HANGING, IMPORTS, KEPT_FILES, KEYS, LOST,
-    MIRRORS, OFFLINE, PUBLISH, SAVES, SCHEDULED, SET_ASIDE, SLOW, SLOW_BROKER, SQL, STORE, SUSPENDED, TABLE,
-    WRITES,
+    CATALOGS, COLD, COORDINATOR, DAMAGE, DOUBT, FILES, FULL, HANGING, IMPORTS, ISSUER, KEPT_FILES, KEYS,
+    LOST, MIRRORS, OFFLINE, PUBLISH, SAVES, SCHEDULED, SET_ASIDE, SLOW, SLOW_BROKER, SQL, STORE, SUSPENDED,
+    TABLE, WRITES,
 };
 use crate::import::Imports;
 use crate::mirror::{self, Mirrors};
@@ -126,6 +126,7 @@ impl Symptoms {
             SCHEDULED.of(sql.failing()),
             IMPORTS.of(self.imports.failing()),
             MIRRORS.of(mirror::status::unwell(broker, mirrors)),
+            ISSUER.quoting(Vec::from_iter(broker.issuer.get().and_then(|issuer| issuer.failure()))),
             KEYS.quoting(Vec::from_iter(lake.vendor.get().and_then(|vendor| vendor.error()))),
         ];
         own.into_iter().chain(self.of_lake(broker, lake, &image, replicas)).flatten().collect()

@@ -109,6 +109,12 @@ pub const SCHEDULED: Kind = kind(
 );
 pub const IMPORTS: Kind = kind("imports", "imports stand still on", "lipno import status has the cause");
 pub const MIRRORS: Kind = kind("mirrors", "mirrors stand still on", "lipno mirror status has the cause");
+/// A note and not a problem, because a rolling restart must be able to go on.
+pub const ISSUER: Kind = kind(
+    "issuer",
+    "the keys of the issuer of tokens cannot be read by",
+    "Tokens of the keys that were read before still log in, until that broker restarts",
+);
 const CLOCK: Kind = kind("clock", "", "Correct it");
 const LINK: Kind = kind("link", "", "Repair the network between their peer ports, and compare the MTUs");
 
@@ -138,6 +144,7 @@ pub const KINDS: &[Kind] = &[
     SCHEDULED,
     IMPORTS,
     MIRRORS,
+    ISSUER,
     CLOCK,
     LINK,
 ];

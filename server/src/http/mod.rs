@@ -127,11 +127,12 @@ pub(crate) fn service(
     mirrors: Arc<Mirrors>,
     metrics: PrometheusHandle,
     secret: &Secret,
+    issuer: Option<crate::oidc::Web>,
     for_peers: &relay::Relayed,
 ) -> Service {
     let names = auth::guard::Names::of(&broker.config);
     let (authenticator, audit) = (
-        auth::authenticate::Authenticator { broker: broker.clone(), secret: secret.clone() },
+        auth::authenticate::Authenticator { broker: broker.clone(), secret: secret.clone(), issuer },
         broker.audit.clone(),
     );
     let tables = api::tables::router(&broker, lake.clone());

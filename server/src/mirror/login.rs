@@ -4,6 +4,8 @@
 //! - The command reads all files. A broker opens no path that a request names.
 //! - No error quotes a password, and nothing here has `Debug`.
 
+use crate::oidc::credentials::{ClientCredentials, IssuedTokens};
+use crate::oidc::{Web, web_url};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use client::source::Source;
@@ -22,13 +24,22 @@ use std::sync::Arc;
 use tiering::store::MskSigner;
 
 const JAAS: &str = "sasl.jaas.config";
-const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and AWS_MSK_IAM";
+const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and AWS_MSK_IAM";
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum SourceSasl {
-    Password { mechanism: String, user: String, password: String },
+    Password {
+        mechanism: String,
+        user: String,
+        password: String,
+    },
     AwsIam,
+    /// `tls` is for the issuer.
+    Oauth {
+        credentials: ClientCredentials,
+        tls: ClientTls,
+    },
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -43,14 +54,62 @@ fn mechanism(name: &str) -> Result<Mechanism, String> {
     found.ok_or_else(|| format!("a mirror cannot log in by {name:.40}, only by {MECHANISMS}"))
 }
 
-/// An option of the login module, or the property that librdkafka has for it.
-fn credential(properties: &Values, name: &str) -> Result<String, String> {
+fn jaas_options(properties: &Values) -> Result<Vec<(String, String)>, String> {
     let jaas = properties
         .get(JAAS)
         .map(|text| jaas::parse(text))
         .transpose()
         .map_err(|why| format!("{JAAS}: {why}"))?;
-    let options = jaas.into_iter().flat_map(|jaas| jaas.entries).flat_map(|entry| entry.options);
+    Ok(jaas.into_iter().flat_map(|jaas| jaas.entries).flat_map(|entry| entry.options).collect())
+}
+
+/// Client credentials, by the names of Java's client, of librdkafka, or of Strimzi's library.
+fn oauth(properties: &Values) -> Result<SourceSasl, String> {
+    let options = Values::from_iter(jaas_options(properties)?);
+    let get =
+        |names: &[&str]| names.iter().find_map(|name| properties.get(*name).or(options.get(*name)).cloned());
+    let need = |names: &[&str]| {
+        get(names).ok_or_else(|| format!("a login by OAUTHBEARER needs {}", names.first().unwrap_or(&"")))
+    };
+    if properties
+        .keys()
+        .chain(options.keys())
+        .any(|key| key.starts_with("extension_") || key.ends_with(".extensions"))
+    {
+        return Err(
+            "a mirror sends no SASL extensions with its token: log in with an API key by PLAIN".into()
+        );
+    }
+
+    let credentials = ClientCredentials {
+        token_url: need(&["sasl.oauthbearer.token.endpoint.url", "oauth.token.endpoint.uri"])?,
+        id: need(&[
+            "sasl.oauthbearer.client.credentials.client.id",
+            "sasl.oauthbearer.client.id",
+            "clientId",
+            "oauth.client.id",
+        ])?,
+        secret: need(&[
+            "sasl.oauthbearer.client.credentials.client.secret",
+            "sasl.oauthbearer.client.secret",
+            "clientSecret",
+            "oauth.client.secret",
+        ])?,
+        scope: get(&["sasl.oauthbearer.scope", "scope", "oauth.scope"]),
+        audience: get(&["oauth.audience"]),
+    };
+    web_url(&credentials.token_url).map_err(|why| format!("the token endpoint: {why}"))?;
+
+    let own =
+        options.iter().map(|(key, value)| (key.trim_start_matches("oauth.").to_string(), value.clone()));
+    let mut tls = Values::from_iter(own.filter(|(key, _)| key.starts_with("ssl.")));
+    tls.extend(get(&["https.ca.location"]).map(|path| ("ssl.ca.location".into(), path)));
+    Ok(SourceSasl::Oauth { credentials, tls: ClientTls::read(&tls)? })
+}
+
+/// An option of the login module, or the property that librdkafka has for it.
+fn credential(properties: &Values, name: &str) -> Result<String, String> {
+    let options = jaas_options(properties)?.into_iter();
     let found = options.filter(|(key, _)| key == name).map(|(_, value)| value).next();
 
     let found = found.or_else(|| properties.get(&format!("sasl.{name}")).cloned());
@@ -70,6 +129,10 @@ fn sasl(properties: &Values) -> Result<SourceSasl, String> {
         return chooses_keys.map_or(Ok(SourceSasl::AwsIam), |option| {
             Err(format!("a mirror logs in with the broker's own AWS keys: leave {option} out"))
         });
+    }
+
+    if name == "OAUTHBEARER" {
+        return oauth(properties);
     }
 
     mechanism(&name)?;
@@ -171,6 +234,14 @@ impl SourceLogin {
         let login = match self.sasl.clone() {
             None => None,
             Some(SourceSasl::AwsIam) => Some(self.tokens(broker, &first.host)?),
+            Some(SourceSasl::Oauth { .. }) if !broker.metadata.image().supports(metadata::QUOTA_LEVEL) => {
+                return Err(
+                    "a login by OAUTHBEARER needs all brokers to be upgraded, and no level.max".into()
+                );
+            }
+            Some(SourceSasl::Oauth { credentials, tls }) => {
+                Some(Sasl::Bearer(Arc::new(IssuedTokens::new(credentials, Web::new(&tls)?))))
+            }
             Some(SourceSasl::Password { mechanism: name, user, password }) => {
                 Some(Sasl::Password(Login { mechanism: mechanism(&name)?, user, password }))
             }

@@ -15,7 +15,7 @@ pub use rows::csv_field;
 use crate::engine::Engine;
 use crate::error::{Error, Result, code, fail};
 use crate::lake::broker::{Login, Proof};
-use crate::limits::{CONNECTIONS_MAX, LOGIN_MS_MAX, STARTUP_BYTES_MAX};
+use crate::limits::{CONNECTIONS_MAX, LOGIN_MS_MAX, PASSWORD_BYTES_MAX, STARTUP_BYTES_MAX};
 use crate::session::Session;
 use bytes::BufMut;
 use frames::{GONE, Input, MessageFields, Output, Stream, put_text};
@@ -163,7 +163,7 @@ impl Port {
             out.send(backend::AUTHENTICATION, |out| out.put_i32(CLEARTEXT_PASSWORD));
             out.flush().await?;
             // A message above the limit comes without its fields, and so fails here too.
-            let (frontend::PASSWORD, Some(mut password)) = input.next(STARTUP_BYTES_MAX).await? else {
+            let (frontend::PASSWORD, Some(mut password)) = input.next(PASSWORD_BYTES_MAX).await? else {
                 fail!(PROTOCOL, "a password was expected")
             };
             // `None` is the place for the token that the broker gives for the password.

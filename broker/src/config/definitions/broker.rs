@@ -27,6 +27,7 @@ pub static BROKER_DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
         super::mirrors::MIRRORS,
         SQL,
         SECURITY,
+        super::issuer::ISSUER,
     ]
     .concat()
 });

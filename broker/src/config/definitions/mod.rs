@@ -3,7 +3,7 @@
 //! Invariant: each fact about a config is stated once, in its definition.
 //!
 //! The readers take their ranges from the definitions, DescribeConfigs its texts, and docs/reference/configs.md is generated from
-//! them. The tables are in `broker`, `catalogs`, `console`, `imports`, `mirrors`, `security`, `sql`, `topic` and `config::group`.
+//! them. The tables are in `broker`, `catalogs`, `console`, `imports`, `issuer`, `mirrors`, `security`, `sql`, `topic` and `config::group`.
 
 mod arranging;
 pub mod broker;
@@ -11,6 +11,7 @@ mod catalogs;
 mod cold;
 mod console;
 mod imports;
+mod issuer;
 mod kinds;
 mod mirrors;
 pub(crate) mod schemas;

@@ -63,7 +63,8 @@ pub(super) static SECURITY: &[Definition] = &[
     list(
         "sasl.enabled.mechanisms",
         "",
-        "Any of PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512. Empty: all three, but PLAIN only with TLS or on loopback.",
+        "Any of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER. Empty: both of SCRAM; with TLS or on loopback also PLAIN, \
+         and OAUTHBEARER if there is an issuer.",
     ),
     password(
         "sasl.jaas.config",

@@ -189,8 +189,11 @@ pub fn why_not_dynamic(key: &str) -> Option<String> {
         }
         _ if is_own || name == "config.providers" => AT_START.into(),
         _ if is_class => format!("has no effect, because {NO_RULES}"),
-        _ if begins(&["sasl.kerberos.", "sasl.oauthbearer.", "sasl.login.", "delegation.token."]) => {
-            "has no effect, because Lipno has no Kerberos, OAUTHBEARER or delegation tokens".into()
+        _ if begins(&["sasl.kerberos.", "delegation.token."]) => {
+            "has no effect, because Lipno has no Kerberos or delegation tokens".into()
+        }
+        _ if begins(&["sasl.oauthbearer.", "sasl.login."]) => {
+            "has no counterpart in Lipno, whose brokers only check tokens and ask for none".into()
         }
         _ if begins(&["sasl.mechanism."]) => "has no effect, because brokers prove the cluster's secret to each other".into(),
         (_, Some(Only(_, why) | With(_, why) | Refused(why))) => format!("cannot be set: {why}"),

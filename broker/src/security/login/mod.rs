@@ -1,7 +1,7 @@
 //! Drives the state machine `rules::security::login` for one connection: decodes frames, encodes responses, applies delays.
 //!
 //! Invariants:
-//! - A client learns of a failure only after the delay, and in the same words whatever the cause.
+//! - A client learns of a wrong password only after the delay, and in the same words whatever the cause.
 //! - A failure is counted and recorded before the delay, so hanging up does not hide it.
 //!
 //! Called by the connection for every frame.
@@ -11,6 +11,8 @@ pub mod jaas;
 pub use rules::security::login::Mechanism;
 
 use super::audit::{Event, Kind, Outcome};
+use super::issuer::TokenFault;
+use super::issuer::claims::Identity;
 use super::passwords::Checked;
 use crate::broker::Broker;
 use crate::config::secret::Secret;
@@ -22,7 +24,7 @@ use protocol::message::k17_sasl_handshake::{SaslHandshakeRequest, SaslHandshakeR
 use protocol::message::k36_sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use protocol::primitive::{DecodeError, Reader};
 use protocol::{ErrorCode, Message, Str, api};
-use rules::security::login::{Barred, Offer, Route, Step};
+use rules::security::login::{Barred, Bearer, Offer, Route, Step};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -116,6 +118,7 @@ fn token_answer(envelope: Option<Envelope>, token: String, session_lifetime_ms: 
 enum Pending {
     Turn { turn: Box<Turn>, delay: Option<Pin<Box<tokio::time::Sleep>>> },
     Check { broker: Arc<Broker>, name: String, verdict: Pin<Box<dyn Future<Output = Checked> + Send>> },
+    Verify(Pin<Box<dyn Future<Output = Result<Identity, TokenFault>> + Send>>),
 }
 
 impl Pending {
@@ -135,6 +138,8 @@ pub struct Login {
     /// The envelope of the last token.
     envelope: Option<Envelope>,
     pending: Option<Pending>,
+    /// Why its bearer token was refused, which is recorded already.
+    token_fault: Option<TokenFault>,
 }
 
 impl Login {
@@ -151,6 +156,7 @@ impl Login {
             epoch: None,
             envelope: None,
             pending: None,
+            token_fault: None,
         }
     }
 
@@ -209,6 +215,10 @@ impl Login {
             let name = std::mem::take(name);
             self.pending = Some(self.checked(broker, &name, checked));
         }
+        if let Some(Pending::Verify(verdict)) = &mut self.pending {
+            let verdict = ready!(verdict.as_mut().poll(cx));
+            self.pending = Some(self.verified(broker, verdict));
+        }
         if let Some(Pending::Turn { delay: Some(delay), .. }) = &mut self.pending {
             ready!(delay.as_mut().poll(cx));
         }
@@ -240,7 +250,7 @@ impl Login {
         let (security, now_ms) = (broker.replicas.authorizer.security(), broker.clock.mono_ms());
         let nonce = uuid::Uuid::new_v4().simple().to_string();
         let step = self.machine.token(token, &security.users, &nonce, now_ms);
-        if let Step::Failed(failure) = &step {
+        if let (Step::Failed(failure), None) = (&step, &self.token_fault) {
             broker.passwords.count_failure(self.address, &failure.name, now_ms);
         }
         self.take(broker, step)
@@ -260,6 +270,30 @@ impl Login {
         self.take(broker, step)
     }
 
+    fn verified(&mut self, broker: &Arc<Broker>, verdict: Result<Identity, TokenFault>) -> Pending {
+        let now = broker.clock.now();
+        let identity = match verdict {
+            Ok(identity) => Some(identity),
+            Err(fault) => {
+                let why = self.report_failure(broker, "", &fault.to_string());
+                if fault == TokenFault::NoKeys {
+                    return self.end(broker, "", Answer::default(), why);
+                }
+                self.token_fault = Some(fault);
+                None
+            }
+        };
+
+        let prefix = broker.issuer.get().map_or("", |issuer| &issuer.config.claims.user_prefix);
+        let bearer = identity.as_ref().map(|Identity { user, end_ms }| Bearer {
+            user,
+            name: user.strip_prefix(prefix).unwrap_or(user),
+            left_ms: end_ms.saturating_sub(now.wall_ms),
+        });
+        let step = self.machine.verified(bearer, now.mono_ms);
+        self.take(broker, step)
+    }
+
     fn take(&self, broker: &Arc<Broker>, step: Step<'_>) -> Pending {
         match step {
             Step::Challenge(token) => Pending::now(token_answer(self.envelope, token, 0), None),
@@ -272,6 +306,13 @@ impl Login {
                 });
                 Pending::Check { broker: broker.clone(), name: name.to_string(), verdict }
             }
+            Step::Verify(token) => {
+                let broker = broker.clone();
+                let token = token.to_string();
+                Pending::Verify(Box::pin(async move {
+                    broker.issuer.get().ok_or(TokenFault::NoKeys)?.verify(&token).await
+                }))
+            }
             Step::Open { answer, user, session_ms, is_first } => {
                 table::LOGINS
                     .counter(&[&self.listener, if is_first { "ok" } else { "renewed" }])
@@ -280,14 +321,26 @@ impl Login {
                 Pending::now(token_answer(self.envelope, answer, session_ms), is_first.then_some(user))
             }
             Step::Failed(failure) => {
+                // Why a token is refused is no secret from whoever has it.
+                let fault = self.token_fault.as_ref().map(ToString::to_string);
+                let told = match self.machine.mechanism() {
+                    Some(Mechanism::Bearer) => Str::from(format!(
+                        "Authentication failed: {}",
+                        fault.clone().unwrap_or(failure.cause.to_string())
+                    )),
+                    _ => Str::from_static(REFUSAL),
+                };
                 let refusal = SaslAuthenticateResponse {
                     error_code: ErrorCode::SASL_AUTHENTICATION_FAILED.0,
-                    error_message: Some(Str::from_static(REFUSAL)),
+                    error_message: Some(told),
                     ..Default::default()
                 };
                 // Bare tokens cannot carry an error: their clients take the closed connection as one.
                 let answer = self.envelope.map(|e| e.answer(&refusal)).unwrap_or_default();
-                let why = self.report_failure(broker, &failure.name, &failure.cause.to_string());
+                let why = match fault {
+                    Some(fault) => format!("the OAUTHBEARER login on {} failed: {fault}", self.listener),
+                    None => self.report_failure(broker, &failure.name, &failure.cause.to_string()),
+                };
                 self.end(broker, &failure.name, answer, why)
             }
         }

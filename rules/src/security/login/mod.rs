@@ -1,7 +1,7 @@
 //! Logging in by SASL: which request may come when on one connection, and what its tokens lead to.
 //!
 //! ```text
-//! ApiVersions ─► SaslHandshake ─► one token (PLAIN) or two (SCRAM) ─► open ─► SaslHandshake, while the old session holds ─► ..
+//! ApiVersions ─► SaslHandshake ─► one token (PLAIN, OAUTHBEARER) or two (SCRAM) ─► open ─► SaslHandshake, while the old session holds ─► ..
 //! ```
 //!
 //! Invariants:
@@ -9,8 +9,9 @@
 //! - A connection never changes its user or its mechanism.
 //! - After a failure, nothing passes.
 //!
-//! Nonces, time and the verdict on a password come in as values.
+//! Nonces, time and the verdict on a password or a bearer token come in as values.
 
+mod bearer;
 pub mod guesses;
 mod plain;
 pub mod scram;
@@ -22,6 +23,8 @@ use std::sync::Arc;
 pub const NAME_BYTES_MAX: usize = 512;
 /// ApiVersions requests before the login. A client asks again if the broker does not know its version.
 const VERSIONS_ASKED_MAX: u8 = 8;
+/// Java turns the length of a session into nanoseconds, which must not overflow.
+const SESSION_MS_MAX: i64 = 365 * 24 * 3_600_000;
 const SASL_HANDSHAKE: i16 = 17;
 const API_VERSIONS: i16 = 18;
 const SASL_AUTHENTICATE: i16 = 36;
@@ -30,21 +33,24 @@ const SASL_AUTHENTICATE: i16 = 36;
 pub enum Mechanism {
     Plain,
     Scram(Hash),
+    Bearer,
 }
 
 impl Mechanism {
+    /// Those that take a password.
     pub const ALL: [Mechanism; 3] =
         [Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Scram(Hash::Sha512)];
 
     /// By its name, in capitals.
     pub fn named(name: &str) -> Option<Mechanism> {
-        Mechanism::ALL.into_iter().find(|m| m.name() == name)
+        Mechanism::ALL.into_iter().chain([Mechanism::Bearer]).find(|m| m.name() == name)
     }
 
     pub const fn name(self) -> &'static str {
         match self {
             Mechanism::Plain => "PLAIN",
             Mechanism::Scram(hash) => hash.name(),
+            Mechanism::Bearer => "OAUTHBEARER",
         }
     }
 }
@@ -74,6 +80,8 @@ pub enum Cause {
     OtherUser,
     #[error("delegation tokens are not supported")]
     DelegationToken,
+    #[error("the token is refused")]
+    BadToken,
 }
 
 impl Cause {
@@ -98,7 +106,9 @@ impl Failure {
 pub enum Barred {
     #[error("a request came before the login: this listener needs SASL, see the client's security.protocol")]
     NotLoggedIn,
-    #[error("the session has ended, and the client did not log in again (connections.max.reauth.ms)")]
+    #[error(
+        "the session has ended, and the client did not log in again (connections.max.reauth.ms, or the end of its token)"
+    )]
     Expired,
     #[error("the user was deleted or has a new password")]
     Revoked,
@@ -130,6 +140,8 @@ pub enum Step<'a> {
         name: &'a str,
         password: &'a [u8],
     },
+    /// The caller verifies the bearer token and calls `Login::verified`.
+    Verify(&'a str),
     /// `is_first` is false for a re-authentication.
     Open {
         answer: String,
@@ -140,17 +152,37 @@ pub enum Step<'a> {
     Failed(Failure),
 }
 
+/// Whom a good bearer token logs in.
+#[derive(Clone, Copy)]
+pub struct Bearer<'a> {
+    pub user: &'a str,
+    /// As the token has it: `user` without the operator's prefix.
+    pub name: &'a str,
+    /// Until the token ends.
+    pub left_ms: i64,
+}
+
+enum Proof {
+    Password { stamp: u64 },
+    Token { left_ms: i64 },
+}
+
 enum Exchange {
     None,
     Begun,
     Challenged(Box<Challenge>),
+    /// Waits for the verdict on a bearer token. It has the name that the client gave, if any.
+    Verifying(Option<String>),
+    /// The client was told that its bearer token is refused. Whatever it answers, the login fails.
+    Refused,
     /// It failed, or waits for the verdict on a password.
     Stopped,
 }
 
 struct Session {
     user: Arc<str>,
-    stamp: u64,
+    /// `None` for the user of a bearer token, who is in no list.
+    stamp: Option<u64>,
     /// When the session ends, on the monotonic clock.
     ends_ms: Option<i64>,
     is_revoked: bool,
@@ -198,13 +230,13 @@ impl Login {
     }
 
     fn wants_token(&self) -> bool {
-        matches!(self.exchange, Exchange::Begun | Exchange::Challenged(_))
+        matches!(self.exchange, Exchange::Begun | Exchange::Challenged(_) | Exchange::Refused)
     }
 
     /// To be called when the users have changed.
     pub fn follow(&mut self, users: &Users) {
         if let Some(s) = &mut self.session {
-            s.is_revoked = !users.holds(&s.user, s.stamp);
+            s.is_revoked = s.stamp.is_some_and(|stamp| !users.holds(&s.user, stamp));
         }
     }
 
@@ -226,7 +258,9 @@ impl Login {
             (None | Some(Session { ends_ms: Some(_), .. }), Exchange::None, SASL_HANDSHAKE) => {
                 Ok(Route::Handshake)
             }
-            (None, ..) | (_, Exchange::Stopped, _) => Err(Barred::NotLoggedIn),
+            (None, ..) | (_, Exchange::Stopped | Exchange::Verifying(_) | Exchange::Refused, _) => {
+                Err(Barred::NotLoggedIn)
+            }
             (Some(Session { is_revoked: true, .. }), ..) => Err(Barred::Revoked),
             (Some(session), ..) => match session.ends_ms.is_some_and(|end| now_ms() > end) {
                 true => Err(Barred::Expired),
@@ -261,8 +295,13 @@ impl Login {
                     Step::Challenge(message)
                 })
             }
+            (Exchange::Begun, Some(Mechanism::Bearer)) => bearer::read(token).map(|greeting| {
+                self.exchange = Exchange::Verifying(greeting.acts_for);
+                Step::Verify(greeting.token)
+            }),
+            (Exchange::Refused, _) => Err(Cause::BadToken.of("")),
             (Exchange::Challenged(c), _) => match c.verify(token, users) {
-                Ok((stamp, answer)) => Ok(self.open(&c.name, stamp, answer, now_ms)),
+                Ok((stamp, answer)) => Ok(self.open(&c.name, Proof::Password { stamp }, answer, now_ms)),
                 Err(cause) => Err(cause.of(&c.name)),
             },
             _ => Err(Failure::MALFORMED),
@@ -273,17 +312,44 @@ impl Login {
     /// Takes the verdict on the password of `Step::Check`: the user's stamp, if it was right.
     pub fn checked(&mut self, name: &str, stamp: Option<u64>, users: &Users, now_ms: i64) -> Step<'static> {
         match stamp {
-            Some(stamp) if users.holds(name, stamp) => self.open(name, stamp, String::new(), now_ms),
+            Some(stamp) if users.holds(name, stamp) => {
+                self.open(name, Proof::Password { stamp }, String::new(), now_ms)
+            }
             _ if users.get(name).is_none() => Step::Failed(Cause::NoCredential.of(name)),
             _ => Step::Failed(Cause::WrongPassword.of(name)),
         }
     }
 
-    fn open(&mut self, name: &str, stamp: u64, answer: String, now_ms: i64) -> Step<'static> {
+    /// Takes the verdict on the token of `Step::Verify`: whom it logs in, if it is good.
+    pub fn verified(&mut self, bearer: Option<Bearer<'_>>, now_ms: i64) -> Step<'static> {
+        match (std::mem::replace(&mut self.exchange, Exchange::Stopped), bearer) {
+            (Exchange::Verifying(Some(name)), Some(bearer)) if name != bearer.name => {
+                Step::Failed(Cause::ActsForAnother.of(""))
+            }
+            (Exchange::Verifying(_), Some(Bearer { user, left_ms, .. })) => {
+                self.open(user, Proof::Token { left_ms }, String::new(), now_ms)
+            }
+            _ => {
+                self.exchange = Exchange::Refused;
+                Step::Challenge(bearer::REFUSAL.into())
+            }
+        }
+    }
+
+    fn open(&mut self, name: &str, proof: Proof, answer: String, now_ms: i64) -> Step<'static> {
         if self.session.as_ref().is_some_and(|s| *s.user != *name) {
             return Step::Failed(Cause::OtherUser.of(name));
         }
-        let session_ms = self.chosen.map_or(0, |o| o.session_ms.max(0));
+        let offered_ms = self.chosen.map_or(0, |o| o.session_ms.max(0));
+        let (stamp, session_ms) = match proof {
+            Proof::Password { stamp } => (Some(stamp), offered_ms),
+            // To clients, and here, a length of 0 means a session without an end.
+            Proof::Token { left_ms } => {
+                let left_ms =
+                    left_ms.clamp(i64::from(!wrong::is(wrong::Rule::SessionLengthZero)), SESSION_MS_MAX);
+                (None, if offered_ms > 0 { left_ms.min(offered_ms) } else { left_ms })
+            }
+        };
         let ends_ms = (session_ms > 0).then(|| now_ms.saturating_add(session_ms));
         let user: Arc<str> = name.into();
         let before = self.session.replace(Session { user: user.clone(), stamp, ends_ms, is_revoked: false });

@@ -61,8 +61,8 @@ fn address(image: &Image, me: BrokerId, writer: BrokerId) -> Result<Option<&str>
 fn ticket(request: &Request, target: &str) -> Option<String> {
     let Caller { broker, token, .. } =
         request.extensions().get::<Caller>().filter(|_| request.method().is_safe())?;
-    let security = broker.replicas.authorizer.security();
-    Some(token.as_ref()?.ticket(security.users.key(), target, broker.clock.now().wall_ms))
+    let token = token.as_ref()?;
+    Some(token.ticket(token.key(broker).reveal(), target, broker.clock.now().wall_ms))
 }
 
 /// The broker to ask instead of this one: the sole writer, or any writer if this broker is not known to reach the shared lake.

@@ -1,4 +1,4 @@
-//! Authenticates a request by a password, a token or its ticket, the console's cookie, a command's pass or a client
+//! Authenticates a request by a password, a token of the cluster or the identity provider, a ticket, the console's cookie, a command's pass or a client
 //! certificate.
 //!
 //! Invariants:
@@ -14,6 +14,7 @@ use crate::http::api::{catalog, imports, kafka, mirrors};
 use crate::http::console::{self, pages, session};
 use crate::http::listener::connection::ConnectionInfo;
 use crate::http::private::Beside;
+use crate::oidc::Web;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::AUTHORIZATION;
@@ -27,6 +28,7 @@ use lipno_broker::broker::Broker;
 use lipno_broker::config::{BrokerConfig, Secret};
 use lipno_broker::security::Who;
 use lipno_broker::security::audit::{Event, Kind, Outcome};
+use lipno_broker::security::issuer::{TokenFault, is_jwt};
 use lipno_broker::security::passwords::{self, Checked};
 use lipno_broker::security::tls::ClientAuth;
 use lipno_broker::security::tokens::{self, Token};
@@ -42,6 +44,7 @@ const NO_LOGIN: &str = "this port needs a login (http.login.required): a user an
 pub struct Authenticator {
     pub broker: Arc<Broker>,
     pub secret: Secret,
+    pub(crate) issuer: Option<Web>,
 }
 
 struct Login {
@@ -110,7 +113,7 @@ impl Authenticator {
     }
 
     /// The stamp of a password that is right in one of these readings.
-    pub async fn password(
+    async fn password(
         &self,
         connection: &ConnectionInfo,
         user: &str,
@@ -130,13 +133,57 @@ impl Authenticator {
 
     /// What a token says, if it is good now.
     pub fn token(&self, connection: &ConnectionInfo, text: &str) -> Result<Token, Refusal> {
-        let (security, now) = (self.broker.replicas.authorizer.security(), self.broker.clock.now());
-        self.still_good(connection, Token::read(text, security.users.key(), now.wall_ms))
+        let now_ms = self.broker.clock.now().wall_ms;
+        self.still_good(connection, self.with_either_key(|key| Token::read(text, key, now_ms)))
+    }
+
+    /// Reads a token or a ticket, which is signed for a user with a password or for one of the identity provider.
+    fn with_either_key(
+        &self,
+        read: impl Fn(&[u8]) -> Result<Token, &'static str>,
+    ) -> Result<Token, &'static str> {
+        let of_issuer = self.broker.issuer.get().and_then(|issuer| read(issuer.session_key.reveal()).ok());
+        of_issuer
+            .filter(Token::is_of_issuer)
+            .map_or_else(|| read(self.broker.replicas.authorizer.security().users.key()), Ok)
+    }
+
+    /// What a token of the identity provider says; `None` if the text is not one.
+    pub async fn issued(&self, connection: &ConnectionInfo, text: &str) -> Result<Option<Token>, Refusal> {
+        let Some(issuer) = self.broker.issuer.get().filter(|_| is_jwt(text)) else { return Ok(None) };
+        match connection.slot.stalled_by(issuer.verify(text)).await {
+            Ok(identity) => Ok(Some(Token::of_issuer(identity))),
+            Err(TokenFault::NoKeys) => Err(Refusal::Crowded("the keys of the token's issuer cannot be read")),
+            Err(fault) => Err(self.failed(connection, "", &fault.to_string())),
+        }
+    }
+
+    /// The login by a password, which may be a token of the identity provider, whatever the user is called.
+    pub async fn password_or_token(
+        &self,
+        connection: &ConnectionInfo,
+        user: String,
+        readings: &[Secret],
+    ) -> Result<Token, Refusal> {
+        let text = readings.first().and_then(Secret::reveal_text).unwrap_or_default().trim();
+        match self.issued(connection, text).await {
+            Ok(Some(token)) => return Ok(token),
+            // A user's own password may look like a token.
+            Err(refusal) if self.broker.replicas.authorizer.security().users.get(&user).is_none() => {
+                return Err(refusal);
+            }
+            Ok(None) | Err(_) => {}
+        }
+
+        let stamp = self.password(connection, &user, readings).await?;
+        Ok(Token::new(user, stamp, self.broker.clock.now().wall_ms))
     }
 
     fn still_good(&self, connection: &ConnectionInfo, read: Result<Token, &str>) -> Result<Token, Refusal> {
         let token = read.map_err(|why| self.failed(connection, "", why))?;
-        match self.broker.replicas.authorizer.security().users.holds(&token.user, token.stamp) {
+        match token.is_of_issuer()
+            || self.broker.replicas.authorizer.security().users.holds(&token.user, token.stamp)
+        {
             true => Ok(token),
             false => Err(self.failed(
                 connection,
@@ -183,12 +230,15 @@ impl Authenticator {
         }
         let (certified, who) =
             (self.certificate(connection)?, |user: &str| Who::user(user, connection.from, LISTENER));
-        let ticket = Token::of_ticket(target, self.broker.replicas.authorizer.security().users.key(), now_ms);
+        let ticket = Token::of_ticket(target, &[], now_ms).map(|unsigned| {
+            self.with_either_key(|key| Token::of_ticket(target, key, now_ms).unwrap_or(unsigned.clone()))
+        });
         let (token, how) = if let Some(text) = bearer(tokens::TOKEN) {
             (self.token(connection, text)?, "token")
+        } else if let Some(token) = self.issued(connection, bearer("").unwrap_or_default()).await? {
+            (token, "OAUTHBEARER")
         } else if let Some((user, password)) = basic(&head.headers)? {
-            let stamp = self.password(connection, &user, &[password]).await?;
-            (Token::new(user, stamp, now_ms), "Basic")
+            (self.password_or_token(connection, user, &[password]).await?, "Basic")
         } else if let Some(read) = ticket.filter(|_| head.method.is_safe()) {
             (self.still_good(connection, read)?, "ticket")
         } else if let Some(text) = self.cookie(head) {
@@ -265,8 +315,15 @@ pub async fn admit(
         && path == session::PATH
         && is_watched(&authenticator.broker)
     {
-        return session::begin(&authenticator, &connection, body).await;
+        return session::begin(&authenticator, &connection, &head.headers, body).await;
     }
+    let is_poll = has_console && head.method == Method::GET && path == session::PATH;
+    let renewed = if is_poll {
+        session::renew(&authenticator, &connection, &mut head.headers).await
+    } else {
+        Vec::new()
+    };
+    let path = head.uri.path();
     // These skip the login: their answers are the same for all, and a password check could queue behind guessers.
     if path == crate::http::HEALTH || (has_console && pages::has(path)) {
         return next.run(Request::from_parts(head, body)).await;
@@ -280,7 +337,9 @@ pub async fn admit(
         Err(_) if is_probe => {}
         Err(refusal) => return refusal.answer(head.uri.path()),
     }
-    next.run(Request::from_parts(head, body)).await
+    let mut answer = next.run(Request::from_parts(head, body)).await;
+    answer.headers_mut().extend(renewed);
+    answer
 }
 
 #[cfg(test)]

@@ -27,9 +27,19 @@ struct Failure(StatusCode, &'static str, String);
 
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Failure {
-        let word = if refusal == Refusal::Busy { "temporarily_unavailable" } else { "invalid_client" };
+        let word = if refusal.status() == StatusCode::SERVICE_UNAVAILABLE {
+            "temporarily_unavailable"
+        } else {
+            "invalid_client"
+        };
         Failure(refusal.status(), word, refusal.to_string())
     }
+}
+
+struct Grant {
+    token: Token,
+    /// The identity provider's token, if that was the password. It is given back, so that each use checks it anew.
+    shown: Option<String>,
 }
 
 fn bad(word: &'static str, why: impl ToString) -> Failure {
@@ -44,7 +54,7 @@ pub async fn answer(
 ) -> Response {
     let now_ms = authenticator.broker.clock.now().wall_ms;
     let (status, body) = match grant(authenticator, connection, headers, body, now_ms).await {
-        Ok(token) => {
+        Ok(Grant { token, shown }) => {
             authenticator.record(
                 connection,
                 Outcome::Allowed,
@@ -52,7 +62,7 @@ pub async fn answer(
                 "a token was given out",
             );
             let body = json!({
-                "access_token": token.signed(authenticator.broker.replicas.authorizer.security().users.key()),
+                "access_token": shown.unwrap_or_else(|| token.signed(token.key(&authenticator.broker).reveal())),
                 "token_type": "bearer",
                 "expires_in": (token.end_ms - now_ms) / 1000,
                 "issued_token_type": "urn:ietf:params:oauth:token-type:access_token",
@@ -85,7 +95,7 @@ async fn grant(
     headers: &HeaderMap,
     body: Body,
     now_ms: i64,
-) -> Result<Token, Failure> {
+) -> Result<Grant, Failure> {
     authenticator.certificate(connection)?;
     let form = axum::body::to_bytes(body, FORM_BYTES_MAX).await;
     let form =
@@ -113,12 +123,18 @@ async fn grant(
     match (credentials, field("subject_token")) {
         // Java's client asks for an exchange with its password, too, once its token is no longer renewed.
         (Some((user, readings)), _) => {
-            let stamp = authenticator.password(connection, &user, &readings).await?;
-            Ok(Token::new(user, stamp, now_ms))
+            let token = authenticator.password_or_token(connection, user.clone(), &readings).await?;
+            // `lipno-sql` knows its user by the name that it has sent.
+            if token.user != user {
+                return Err(Refusal::Stranger(format!("the token is that of the user {}", token.user)).into());
+            }
+            let shown = readings.first().and_then(Secret::reveal_text).filter(|_| token.is_of_issuer());
+            Ok(Grant { shown: shown.map(|text| text.trim().into()), token })
         }
         (None, Some(old)) if is_exchange => {
             let old = authenticator.token(connection, &old).map_err(|why| bad("invalid_grant", why))?;
-            old.renewed(now_ms).map_err(|why| bad("invalid_grant", why))
+            let token = old.renewed(now_ms).map_err(|why| bad("invalid_grant", why))?;
+            Ok(Grant { token, shown: None })
         }
         _ => {
             Err(Refusal::Stranger("give a user as client_id and its password as client_secret".into()).into())

@@ -141,7 +141,7 @@ pub struct Caller {
     pub broker: Arc<Broker>,
     pub who: Arc<Who>,
     pub has_logged_in: bool,
-    /// Set if the login derives from a password.
+    /// Set if the login derives from a password, or from a token of the identity provider.
     pub token: Option<Token>,
 }
 

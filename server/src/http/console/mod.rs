@@ -28,6 +28,7 @@ mod schemas;
 mod search;
 mod send;
 pub(super) mod session;
+mod sign_on;
 mod sql;
 mod tables;
 mod topic_changes;

@@ -63,6 +63,7 @@ static FILES: &[(&str, &[u8])] = files![
     "pages/upload_options.js",
     "parts.js",
     "route.js",
+    "sign_on.js",
     "style.css",
     "vendor/LICENSES.txt",
     "vendor/hooks.js",

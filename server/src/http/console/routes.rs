@@ -30,8 +30,8 @@ const AN_ACL: &str = "body: `kind`, `name`, `is_prefix`, `principal`, `host`, `o
 pub(super) static ROUTES: &[Route<Console>] = &[
     route("GET", session::PATH, Need::Nothing, "",
         "who the caller is and what it may do, or that it must log in; renews the cookie", || get(session::describe)),
-    route("POST", session::PATH, Need::Nothing, "body: `user`, `password`",
-        "logs in: sets a cookie that counts under /console/v1", || post(session::without_logins)),
+    route("POST", session::PATH, Need::Nothing, "body: `user`, `password`; for single sign-on first `redirect_uri`, then `code`, `state`",
+        "logs in: sets a cookie that counts under /console/v1. For `redirect_uri`, answers with the issuer's `url`", || post(session::without_logins)),
     route("DELETE", session::PATH, Need::Nothing, "", "removes the cookie", || delete(session::end)),
     route("GET", "/console/v1/overview", Need::Listing, "",
         "counts and rates; with Describe on the cluster also its status", || get(overview::get)),
