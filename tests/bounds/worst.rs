@@ -165,7 +165,10 @@ impl Encoder<'_> {
             let filling = "x".repeat(len - head.len());
             head + &filling
         };
+        let is_in_long_list = matches!(self.shape.list.last(), Some(&"Entity" | &"Components"));
         match self.shape.names {
+            // A quota's entity of a made-up type would be refused before its name and its keys are read.
+            _ if f.name == "EntityType" && !is_in_long_list => "user".into(),
             Names::Longest => padded(i16::MAX as usize),
             Names::Unknown => padded(TOPIC_NAME_MAX),
             // With a member's id, no request would get as far as the group.

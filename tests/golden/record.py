@@ -40,7 +40,8 @@ NAMES = {
     60: "describe_cluster", 33: "alter_configs", 35: "describe_log_dirs", 47: "offset_delete",
     17: "sasl_handshake", 29: "describe_acls", 30: "create_acls", 31: "delete_acls", 34: "alter_replica_log_dirs",
     43: "elect_leaders", 45: "alter_partition_reassignments", 46: "list_partition_reassignments",
-    48: "describe_client_quotas", 50: "describe_user_scram_credentials", 51: "alter_user_scram_credentials",
+    48: "describe_client_quotas", 49: "alter_client_quotas",
+    50: "describe_user_scram_credentials", 51: "alter_user_scram_credentials",
     57: "update_features", 64: "unregister_broker", 80: "add_raft_voter", 81: "remove_raft_voter",
     68: "consumer_group_heartbeat", 69: "consumer_group_describe", 74: "list_config_resources", 75: "describe_topic_partitions",
 }  # fmt: skip
@@ -348,7 +349,10 @@ def calls_java_probes(address, topic, run_class, log_dir):
         f.write('{"partitions":[{"topic":"%s","partition":0,"replicas":[1],"log_dirs":["%s"]}],"version":1}' % (topic, log_dir))
         f.flush()
         tool("reassign.ReassignPartitionsCommand", "--execute", "--reassignment-json-file", f.name)
+    quota = ["--user", "a", "--client-defaults", "--add-config", "producer_byte_rate=1048576,request_percentage=12.5"]
+    tool("kafka.admin.ConfigCommand", "--alter", *quota)
     tool("kafka.admin.ConfigCommand", "--describe", "--entity-type", "users")
+    tool("kafka.admin.ConfigCommand", "--describe", "--user", "a", "--client-defaults")
     unregister = [run_class, "org.apache.kafka.tools.ClusterTool", "unregister", "--bootstrap-server", address, "--id", "77"]
     subprocess.run(unregister, capture_output=True, timeout=90, check=False)
     quorum = [run_class, "org.apache.kafka.tools.MetadataQuorumCommand", "--bootstrap-server", address]

@@ -11,6 +11,7 @@ const SETS: [&str; 3] = ["http.login.required=true", "lake.mode=copy", "lake.pau
 /// Its principal lacks `User:`, so it is refused after the right was checked, and removing it changes nothing.
 const AN_ACL: &str =
     r#"{"kind":"Topic","name":"x","is_prefix":false,"principal":"g","host":"*","op":"Read","allows":true}"#;
+const A_QUOTA: &str = r#"{"entity":{"user":"g"},"values":{"producer_byte_rate":"1MB"}}"#;
 
 fn ask(s: &Secured, request: &str, login: &str, body: &str) -> Answer {
     exchange(&mut Client::connect(s.http), &request.replacen(' ', " /console/v1/", 1), login, body).unwrap()
@@ -67,6 +68,8 @@ fn matrix() -> Vec<(&'static str, &'static str, Vec<(Op, On<'static>)>, u16)> {
         ("GET acls", "", cluster(Op::Describe), 200),
         ("POST acls", AN_ACL, cluster(Op::Alter), 409),
         ("DELETE acls", AN_ACL, cluster(Op::Alter), 200),
+        ("GET quotas", "", cluster(Op::DescribeConfigs), 200),
+        ("POST quotas", A_QUOTA, cluster(Op::AlterConfigs), 200),
     ]
 }
 

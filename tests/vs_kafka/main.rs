@@ -19,6 +19,7 @@ mod lost_responses;
 mod modern;
 mod probes;
 mod produce;
+mod quotas;
 mod secured;
 mod transactions;
 

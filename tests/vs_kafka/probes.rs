@@ -26,10 +26,6 @@ use protocol::message::k46_list_partition_reassignments::request::ListPartitionR
 use protocol::message::k46_list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
-use protocol::message::k48_describe_client_quotas::request::ComponentData;
-use protocol::message::k48_describe_client_quotas::{
-    DescribeClientQuotasRequest, DescribeClientQuotasResponse,
-};
 use protocol::message::k50_describe_user_scram_credentials::request::UserName;
 use protocol::message::k50_describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
@@ -48,7 +44,8 @@ pub fn run(b: &mut Both) {
     topic(b, "probed", 2, &[]);
     rights(b);
     leaders(b);
-    quotas_and_users(b);
+    crate::quotas::run(b);
+    users(b);
     features(b);
 }
 
@@ -143,17 +140,7 @@ fn leaders(b: &mut Both) {
     b.ask::<_, D>(34, &[1, 2], "an unknown topic", |_, _| place("/no/such/folder", "nowhere", 0));
 }
 
-fn quotas_and_users(b: &mut Both) {
-    type Q = DescribeClientQuotasResponse;
-    b.ask::<_, Q>(48, &[0, 1], "all", |_, _| DescribeClientQuotasRequest::default());
-    b.ask::<_, Q>(48, &[1], "of a user", |_, _| DescribeClientQuotasRequest {
-        components: vec![ComponentData {
-            entity_type: "user".into(),
-            match_type: 0,
-            match_: Some("a".into()),
-        }],
-        strict: true,
-    });
+fn users(b: &mut Both) {
     type U = DescribeUserScramCredentialsResponse;
     let users = |users| DescribeUserScramCredentialsRequest { users };
     b.ask::<_, U>(50, &[0], "all", |_, _| users(None));

@@ -420,6 +420,7 @@ fn nothing_at_all() {
         46: k46_list_partition_reassignments ListPartitionReassignmentsRequest ListPartitionReassignmentsResponse,
         47: k47_offset_delete OffsetDeleteRequest OffsetDeleteResponse,
         48: k48_describe_client_quotas DescribeClientQuotasRequest DescribeClientQuotasResponse,
+        49: k49_alter_client_quotas AlterClientQuotasRequest AlterClientQuotasResponse,
         50: k50_describe_user_scram_credentials DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse,
         51: k51_alter_user_scram_credentials AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse,
         55: k55_describe_quorum DescribeQuorumRequest DescribeQuorumResponse,

@@ -304,7 +304,17 @@ fn probe_body(key: i16, v: i16) -> Option<Bytes> {
             ..Default::default()
         }),
         46 => of!(k46_list_partition_reassignments::ListPartitionReassignmentsRequest::default()),
-        48 => of!(k48_describe_client_quotas::DescribeClientQuotasRequest::default()),
+        48 => of!(k48_describe_client_quotas::DescribeClientQuotasRequest {
+            components: vec![Default::default()],
+            ..Default::default()
+        }),
+        49 => of!(k49_alter_client_quotas::AlterClientQuotasRequest {
+            entries: vec![k49_alter_client_quotas::request::EntryData {
+                entity: vec![Default::default()],
+                ops: vec![Default::default()],
+            }],
+            ..Default::default()
+        }),
         50 => of!(k50_describe_user_scram_credentials::DescribeUserScramCredentialsRequest {
             users: Some(vec![Default::default()]),
         }),

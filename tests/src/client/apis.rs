@@ -61,6 +61,7 @@ requests! {
     46 v 0 in k46_list_partition_reassignments: ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse;
     47 v 0 in k47_offset_delete: OffsetDeleteRequest => OffsetDeleteResponse;
     48 v 1 in k48_describe_client_quotas: DescribeClientQuotasRequest => DescribeClientQuotasResponse;
+    49 v 1 in k49_alter_client_quotas: AlterClientQuotasRequest => AlterClientQuotasResponse;
     50 v 0 in k50_describe_user_scram_credentials: DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse;
     51 v 0 in k51_alter_user_scram_credentials: AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse;
     55 v 2 in k55_describe_quorum: DescribeQuorumRequest => DescribeQuorumResponse;

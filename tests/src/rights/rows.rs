@@ -27,6 +27,7 @@ pub fn rows() -> Vec<Row> {
         configs(),
         replicas(),
         cluster(),
+        quotas(),
         security(),
     ];
     parts.into_iter().flatten().collect()
@@ -410,7 +411,6 @@ fn cluster() -> Vec<Row> {
         client_software_name: "test".into(),
         client_software_version: "1".into(),
     };
-    let quotas = |_: &Scene| k48_describe_client_quotas::DescribeClientQuotasRequest::default();
     let quorum = |_: &Scene| DescribeQuorumRequest {
         topics: vec![TopicData {
             topic_name: "__cluster_metadata".into(),
@@ -428,7 +428,6 @@ fn cluster() -> Vec<Row> {
     };
     vec![
         Row::new("of all", versions).on(Nothing),
-        Row::new("of all", quotas).needs(DescribeConfigs, Cluster).on(Nothing),
         Row::new("of the metadata", quorum).needs(Describe, Cluster).on(Nothing),
         Row::new("as it is", features).needs(Alter, Cluster).on(Nothing),
         Row::new("of an unknown broker", |_| k64_unregister_broker::UnregisterBrokerRequest {
@@ -454,6 +453,25 @@ fn cluster() -> Vec<Row> {
         .on(Nothing)
         .answered(104),
         Row::new("with its operations", brokers).on(Nothing),
+    ]
+}
+
+fn quotas() -> Vec<Row> {
+    use k48_describe_client_quotas::request::*;
+    use k49_alter_client_quotas::request::*;
+    let describe = |s: &Scene| {
+        let user =
+            ComponentData { entity_type: "user".into(), match_type: 0, match_: Some(Str::from(&s.name)) };
+        DescribeClientQuotasRequest { components: vec![user], strict: true }
+    };
+    let set = |s: &Scene| {
+        let entity = vec![EntityData { entity_type: "user".into(), entity_name: Some(Str::from(&s.name)) }];
+        let ops = vec![OpData { key: "producer_byte_rate".into(), value: 1e6, remove: false }];
+        AlterClientQuotasRequest { entries: vec![EntryData { entity, ops }], validate_only: false }
+    };
+    vec![
+        Row::new("of a user", describe).needs(DescribeConfigs, Cluster).on(Nothing),
+        Row::new("of a user", set).needs(AlterConfigs, Cluster).on(Nothing).changing(),
     ]
 }
 

@@ -135,7 +135,7 @@ impl Scene {
     /// All that a super user can learn about the scene: the answers to the rows that describe something.
     pub fn state(&self, admin: &mut Client) -> Vec<Tree> {
         let mut rows = rows();
-        rows.retain(|row| !row.changes && [1, 9, 15, 29, 32, 50, 61, 65, 69].contains(&row.key));
+        rows.retain(|row| !row.changes && [1, 9, 15, 29, 32, 48, 50, 61, 65, 69].contains(&row.key));
         let topics = admin.metadata(Some(&[&self.topic, &self.new_topic])).expect("an answer");
         let answers = rows.iter().map(|row| row.ask(admin, self, *row.versions.end()));
         answers.chain([Tree::parse(&format!("{topics:?}"))]).collect()
