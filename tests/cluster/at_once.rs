@@ -15,6 +15,8 @@ use protocol::message::k33_alter_configs::request as configs;
 use protocol::message::k37_create_partitions::request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use protocol::message::k43_elect_leaders::request::{ElectLeadersRequest, TopicPartitions};
 use protocol::message::k44_incremental_alter_configs::IncrementalAlterConfigsRequest;
+use protocol::message::k48_describe_client_quotas::DescribeClientQuotasRequest;
+use protocol::message::k49_alter_client_quotas::request as quotas;
 use protocol::message::k50_describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
 use std::time::Duration;
 
@@ -115,6 +117,24 @@ fn users_and_acls() {
     assert_eq!(all.results[0].credential_infos.len(), 2);
     first.set_user("b", "b-password").unwrap();
     late.delete_user("b").unwrap();
+}
+
+#[test]
+fn a_quota_is_listed_and_removed() {
+    let proxy = Proxy::default();
+    let Pair { first, late, .. } = &mut pair(&proxy, &[]);
+    let change = |remove| {
+        let entity = vec![quotas::EntityData { entity_type: "user".into(), entity_name: Some("a".into()) }];
+        let ops = vec![quotas::OpData { key: "producer_byte_rate".into(), value: 1e6, remove }];
+        let entries = vec![quotas::EntryData { entity, ops }];
+        quotas::AlterClientQuotasRequest { entries, validate_only: false }
+    };
+    let all = DescribeClientQuotasRequest::default();
+
+    first.ask(&change(false)).unwrap();
+    assert_eq!(late.ask(&all).unwrap().entries.unwrap().len(), 1);
+    late.ask(&change(true)).unwrap();
+    assert_eq!(first.ask(&all).unwrap().entries.unwrap().len(), 0);
 }
 
 /// The late broker coordinates, and hears of a topic only after a coordinator's own wait for it is over.

@@ -32,13 +32,18 @@ pub async fn handle(
     head: Head,
     q: DescribeClientQuotasRequest,
 ) -> Report<DescribeClientQuotasResponse> {
+    let mut allowed = head.access(&broker).cluster(Op::DescribeConfigs).map_err(topic_admin::refused);
+    if allowed.is_ok() {
+        // Tools list what they have just set, often through another broker.
+        allowed = topic_admin::catch_up(&broker).await;
+    }
+
     let components = q.components.iter().map(|component| Component {
         kind: &component.entity_type,
         match_type: component.match_type,
         name: component.match_.as_deref(),
     });
-    let right = head.access(&broker).cluster(Op::DescribeConfigs).map_err(topic_admin::refused);
-    let filter = match right.and_then(|()| Filter::new(components, q.strict)) {
+    let filter = match allowed.and_then(|()| Filter::new(components, q.strict)) {
         Ok(filter) => filter,
         Err((code, why)) => {
             let error_message = Some(Str::from(why));
