@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - Unused time is saved up to `CREDIT_NS_MAX`.
-//! - A change of the quota keeps the amount that is owed, not the time. So raising a quota ends a long wait.
+//! - A change of the quota never lengthens a wait: a higher one keeps the amount that is owed, and a lower one the time.
 
 use metadata::quota::QuotaKey;
 
@@ -36,7 +36,7 @@ impl Meter {
     pub fn set_quota(&mut self, quota: f64, now_ns: i64) {
         let before = std::mem::replace(&mut self.ns_per_unit, ns_per_unit(self.key, quota));
         let owed = self.debt_ns(now_ns) as f64 / before;
-        if owed > 0.0 && before != self.ns_per_unit {
+        if owed > 0.0 && self.ns_per_unit < before {
             self.paid_at_ns = now_ns;
             self.charge(owed, now_ns);
         }
@@ -107,6 +107,15 @@ mod tests {
         assert_eq!(meter.charge(1_001.0, 0), 1_000 * SECOND_NS);
         meter.set_quota(1_000.0, 0);
         assert_eq!(meter.debt_ns(0), SECOND_NS);
+    }
+
+    #[test]
+    fn a_lower_quota_counts_only_for_what_comes_after_it() {
+        let mut meter = Meter::new(BYTES, 1e6, 0);
+        assert_eq!(meter.charge(2e6, 0), SECOND_NS);
+        meter.set_quota(1e3, 0);
+        assert_eq!(meter.debt_ns(0), SECOND_NS);
+        assert_eq!(meter.charge(1e3, 0), 2 * SECOND_NS);
     }
 
     #[test]
