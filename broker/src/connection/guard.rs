@@ -112,6 +112,7 @@ impl Connection {
         let Turn { answer, user, close } = std::task::ready!(login.poll(&self.broker, cx));
         if let Some(user) = user {
             self.peer.who = Who::user(&user, self.peer.address, &listener_config.name);
+            self.peer.awaits_login = false;
             *stranger = None;
             self.change_account();
         }

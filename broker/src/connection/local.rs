@@ -43,6 +43,7 @@ pub fn serve(
 async fn respond(broker: &Arc<Broker>, who: Arc<Who>, frame: &Bytes) -> Result<Out, CloseConnection> {
     let (mailbox, mut out) = (Arc::<Mailbox>::default(), Out::default());
     let mut peer = Peer::new(who, 0, None, mailbox.clone());
+    peer.is_local = true;
     peer.unclaimed_room = limits::CONSOLE_REQUEST_BYTES_MAX;
     let mut step = dispatch::dispatch(broker, &peer, 0, frame, None)?;
     loop {

@@ -127,9 +127,11 @@ impl Connection {
         let guard = Guard::of(&mut client);
         let NewClient { listener_config, who, ticket, .. } = client;
         let holding = Holding::new(ticket.net().memory.account(who.owner()));
+        let mut peer = Peer::new(who, listener_config.index, None, ticket.mailbox.clone());
+        peer.awaits_login = listener_config.sasl.is_some();
         Connection {
             broker,
-            peer: Peer::new(who, listener_config.index, None, ticket.mailbox.clone()),
+            peer,
             ticket,
             stream,
             input: BytesMut::new(),

@@ -41,6 +41,8 @@ pub(crate) struct Plan {
     pub sees_end: bool,
     /// No part of a batch is sent then, because the client would pay for it twice.
     pub has_quota: bool,
+    /// The client must first wait for its quota, so it gets not even one batch.
+    pub is_put_off: bool,
 }
 
 impl Plan {
@@ -181,7 +183,7 @@ impl Plan {
         let mut topics = Topics::new(access);
         for (key, w) in &self.wanted {
             let left = u64::from(self.max_bytes).saturating_sub(r.bytes) as u32;
-            let first = r.slices.is_empty();
+            let first = r.slices.is_empty() && !self.is_put_off;
             let data =
                 topics.of(key).and_then(|topic| self.read(topic, key, w, left, (first, asker), &mut r));
             let data = data.unwrap_or_else(|e| {

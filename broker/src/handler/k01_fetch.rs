@@ -69,6 +69,7 @@ pub fn handle(
         peer_rack: PeerRack::of(broker.config.rack.as_deref(), Some(&q.rack_id)),
         sees_end: false,
         has_quota: quota_bytes.is_some(),
+        is_put_off: quota_bytes == Some(0),
     };
     let asker = Asker { broker, mailbox: &peer.mailbox };
     let mut reading = plan.read_all(head.access(broker), asker);

@@ -1,8 +1,8 @@
 //! The meters of one connection, and how long it is paused.
 //!
 //! Invariants:
-//! - A pause ends at the time that the response has named, whatever others add to the meter. So all who share one advance.
-//! - The first produce or fetch on a meter waits for its debt, so that new connections cannot outrun it.
+//! - A pause ends at the time that was set when it began, whatever others add to the meter. So all who share one advance.
+//! - A connection sends and gets no records before it has waited for its meter's debt, so new ones cannot outrun a quota.
 
 use super::{Quotas, SharedMeter};
 use crate::clock::Clock;
@@ -14,9 +14,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Instant;
 use wrong::Rule;
-
-/// Java sends nothing for the time that it is told, so it would not notice that its quota was raised.
-const TOLD_MS_MAX: i64 = 60_000;
 
 struct OwnMeter {
     shared: Arc<SharedMeter>,
@@ -114,11 +111,14 @@ impl ClientMeters {
         result
     }
 
+    /// Whether this is the first use of the meter, and it has a debt. That begins a pause.
+    pub fn begins_in_debt(&self, key: QuotaKey) -> bool {
+        self.own(key).is_some_and(|own| !own.has_waited.swap(true, Ordering::Relaxed)) && self.charge(key, 0)
+    }
+
     /// Whether a request that would use this meter must wait until the pause is over.
     pub fn holds(&self, key: QuotaKey) -> bool {
-        if self.own(key).is_some_and(|own| !own.has_waited.swap(true, Ordering::Relaxed)) {
-            self.charge(key, 0);
-        }
+        self.begins_in_debt(key);
         self.paused_until_ms().is_some()
     }
 
@@ -137,10 +137,9 @@ impl ClientMeters {
         None
     }
 
-    /// What a response says as `throttle_time_ms`.
-    pub fn wait_ms(&self) -> i32 {
-        let left_ms = self.paused_until_ms().map_or(0, |until_ms| until_ms - self.clock.mono_ms());
-        left_ms.clamp(0, TOLD_MS_MAX) as i32
+    /// What is left of the pause.
+    pub fn wait_ms(&self) -> i64 {
+        self.paused_until_ms().map_or(0, |until_ms| (until_ms - self.clock.mono_ms()).max(0))
     }
 }
 

@@ -16,6 +16,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use storage::Slice;
 
+/// Java sends nothing for the throttle time that it is told, so it would not notice that its quota was raised.
+const TOLD_MS_MAX: i64 = 60_000;
+/// franz-go sends no heartbeats meanwhile either, and its session lasts 45 s.
+const TOLD_FETCH_MS_MAX: i64 = 30_000;
+
 /// The header of a request, and what is known about its sender.
 #[derive(Clone, Debug)]
 pub struct Head {
@@ -78,7 +83,8 @@ impl Head {
 
     #[inline]
     fn wait_ms(&self) -> i32 {
-        self.meters.as_ref().map_or(0, |meters| meters.wait_ms())
+        let most = if self.api.key == 1 { TOLD_FETCH_MS_MAX } else { TOLD_MS_MAX };
+        self.meters.as_ref().map_or(0, |meters| meters.wait_ms().min(most) as i32)
     }
 
     fn encode<M: Message>(

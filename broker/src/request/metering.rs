@@ -11,6 +11,11 @@ impl Head {
     /// Gives the request its meters. Call it only while there are quotas. False if it must wait until its pause is over.
     #[inline(never)]
     pub(crate) fn meter(&mut self, broker: &Broker, peer: &Peer) -> bool {
+        // Otherwise all who log in would share the meter of ANONYMOUS, and one could slow the others down.
+        if peer.awaits_login {
+            return true;
+        }
+
         let quotas = &broker.replicas.quotas;
         let client_id = self.client_id.as_deref().unwrap_or_default();
         let mut held = peer.meters.borrow_mut();
@@ -24,6 +29,8 @@ impl Head {
 
         let is_held = match self.api.key {
             0 => meters.holds(QuotaKey::ProducerByteRate),
+            // `fetch_bytes_max` tells a connection of the wait for its first fetch.
+            1 if !peer.is_local => meters.paused_until_ms().is_some(),
             1 | 78 => meters.holds(QuotaKey::ConsumerByteRate),
             _ => false,
         };
@@ -42,9 +49,15 @@ impl Head {
     }
 
     /// The most bytes of records for one response: a second's worth, so that no wait is long. `None` without a quota.
+    ///
+    /// The first fetch on a meter with a debt gets 0, and is answered with the wait alone. Held in silence, a new consumer would
+    /// time out and reconnect for as long as the others keep the debt up.
     #[inline]
     pub fn fetch_bytes_max(&self) -> Option<u32> {
-        Some(self.meters.as_ref()?.quota(QuotaKey::ConsumerByteRate)? as u32)
+        const KEY: QuotaKey = QuotaKey::ConsumerByteRate;
+        let meters = self.meters.as_ref()?;
+        let quota = meters.quota(KEY)?;
+        Some(if meters.begins_in_debt(KEY) { 0 } else { quota as u32 })
     }
 
     /// Counts partitions that are made or deleted (KIP-599). A topic of any size passes while nothing is owed. Requests before

@@ -28,6 +28,10 @@ pub struct Peer {
     pub patience: Patience,
     /// Those of its latest request, if the cluster had quotas then.
     pub(crate) meters: RefCell<Option<Arc<ClientMeters>>>,
+    /// There is no connection, which could be paused between two requests.
+    pub(crate) is_local: bool,
+    /// Its listener asks for a login, which is still to come.
+    pub(crate) awaits_login: bool,
     /// The memory that was granted to the request at the front, if it is large.
     pub claim: Option<Arc<Claim>>,
     /// Bytes that a client's request may take without a claim.
@@ -49,6 +53,8 @@ impl Peer {
             has_awaited_news,
             patience,
             meters: RefCell::default(),
+            is_local: false,
+            awaits_login: false,
             claim: None,
             unclaimed_room: limits::LIGHT_BYTES_MAX,
             work,
