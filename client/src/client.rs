@@ -16,6 +16,7 @@ use tokio::time::Instant;
 /// How long a call goes on asking. An election takes a few seconds.
 const PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
+const REFUSED_PAUSE_MS: i32 = 1_000;
 // FindCoordinator's kinds of keys.
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
@@ -97,6 +98,39 @@ impl Tries {
         tokio::time::sleep(PAUSE_MAX.min(Duration::from_millis(2 << self.count.min(8)))).await;
         self.count += 1;
         Ok(())
+    }
+}
+
+/// The wait that a quota has asked for (KIP-219). A request that is sent earlier is held by the broker, and may time out.
+#[derive(Default)]
+pub(crate) struct QuotaPause {
+    until: Option<Instant>,
+}
+
+impl QuotaPause {
+    pub fn extend(&mut self, throttle_time_ms: i32) {
+        if throttle_time_ms > 0 {
+            let until = Instant::now() + Duration::from_millis(throttle_time_ms as u64);
+            self.until = self.until.max(Some(until));
+        }
+    }
+
+    /// Whether a quota has refused the request, as it does through the HTTP port. That begins a pause.
+    pub fn follows(&mut self, error: &ClientError) -> bool {
+        let is_over_quota = error.code() == Some(protocol::ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+        if is_over_quota {
+            self.extend(REFUSED_PAUSE_MS);
+        }
+        is_over_quota
+    }
+
+    /// Waits for at most `longest`, and returns whether the pause is over.
+    pub async fn wait(&mut self, longest: Duration) -> bool {
+        let Some(until) = self.until else { return true };
+        let left = until.saturating_duration_since(Instant::now());
+        tokio::time::sleep(left.min(longest)).await;
+
+        self.until.take_if(|_| left <= longest).is_some()
     }
 }
 

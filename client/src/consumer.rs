@@ -4,7 +4,7 @@
 //! - A position moves only past records that the caller has taken, and past offsets that have none for it.
 //! - A batch is used only if its checksum is right.
 
-use crate::client::Tries;
+use crate::client::{QuotaPause, Tries};
 use crate::error::check;
 use crate::topics::by_topic;
 use crate::{Client, ClientError, Destination, Isolation, Offsets, TopicPartition};
@@ -18,6 +18,7 @@ use protocol::records::{BatchHeader, Codec, HEADER_LEN, Marker, Record, RecordIt
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 const ANSWER_BYTES: i32 = 4 << 20;
 const PARTITION_BYTES: i32 = 1 << 20;
@@ -128,11 +129,12 @@ pub struct Consumer {
     is_busy: bool,
     /// Counts fetches. Each begins at another partition, so that none waits behind the backlog of others.
     turn: usize,
+    pause: QuotaPause,
 }
 
 impl Consumer {
     pub fn new(isolation: Isolation) -> Consumer {
-        Consumer { isolation, is_busy: true, turn: 0 }
+        Consumer { isolation, is_busy: true, turn: 0, pause: QuotaPause::default() }
     }
 
     fn request(&self, mut places: Vec<&TopicPartition>, positions: &Offsets) -> FetchRequest {
@@ -166,7 +168,7 @@ impl Consumer {
     }
 
     async fn fetch_once(
-        &self,
+        &mut self,
         client: &Client<'_>,
         positions: &Offsets,
     ) -> Result<Vec<Fetched>, ClientError> {
@@ -179,6 +181,7 @@ impl Consumer {
 
         let mut all = Vec::new();
         for answer in futures::future::try_join_all(calls).await? {
+            self.pause.extend(answer.throttle_time_ms);
             check(answer.error_code, None)?;
             for topic in answer.responses {
                 for data in topic.partitions {
@@ -206,6 +209,10 @@ impl Consumer {
         client: &Client<'_>,
         positions: &Offsets,
     ) -> Result<Vec<Fetched>, ClientError> {
+        if !self.pause.wait(Duration::from_millis(WAIT_MS as u64)).await {
+            return Ok(Vec::new());
+        }
+
         self.turn += 1;
         let mut tries = Tries::begin();
         loop {
@@ -214,6 +221,7 @@ impl Consumer {
                     self.is_busy = !all.is_empty();
                     return Ok(all);
                 }
+                Err(error) if self.pause.follows(&error) => return Ok(Vec::new()),
                 Err(error) => tries.after(client, error).await?,
             }
         }

@@ -3,7 +3,7 @@
 //! Invariant: each partition has one batch on its way at a time, so a batch that is sent again cannot overtake another.
 
 use crate::calls::TIMEOUT_MS;
-use crate::client::Tries;
+use crate::client::{QuotaPause, Tries};
 use crate::error::check;
 use crate::{Batch, Client, ClientError, Destination, TopicPartition};
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use protocol::message::k26_end_txn::EndTxnRequest;
 use protocol::records::batch::wrap_sequence;
 use protocol::{ErrorCode, Records, Str};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Batches share a request up to this size, which the HTTP port also takes.
 const REQUEST_BYTES: usize = 960 * 1024;
@@ -39,6 +40,7 @@ pub struct Producer {
     sequences: BTreeMap<TopicPartition, i32>,
     /// The partitions of the open transaction.
     added: BTreeSet<TopicPartition>,
+    pause: QuotaPause,
 }
 
 /// A batch as it is sent, and its first offset once it is stored.
@@ -58,7 +60,14 @@ struct Parcel<'a> {
 impl Producer {
     fn new(identity: Option<Identity>, repeats: bool, transactional_id: Option<&str>) -> Producer {
         let transactional_id = transactional_id.map(String::from);
-        Producer { identity, repeats, transactional_id, sequences: BTreeMap::new(), added: BTreeSet::new() }
+        Producer {
+            identity,
+            repeats,
+            transactional_id,
+            sequences: BTreeMap::new(),
+            added: BTreeSet::new(),
+            pause: QuotaPause::default(),
+        }
     }
 
     /// Gives up where it cannot know whether a batch is stored.
@@ -202,7 +211,12 @@ impl Producer {
     }
 
     /// Sends the next batch of each partition. Of several errors it returns one that allows no further try, if there is one.
-    async fn round(&self, client: &Client<'_>, topic: &str, all: &mut [Sealed]) -> Result<(), ClientError> {
+    async fn round(
+        &mut self,
+        client: &Client<'_>,
+        topic: &str,
+        all: &mut [Sealed],
+    ) -> Result<(), ClientError> {
         let parcels = Producer::parcels(client, topic, all).await?;
         let requests = Vec::from_iter(parcels.iter().map(|parcel| self.request(topic, parcel, all)));
         let calls = Vec::from_iter(
@@ -215,6 +229,7 @@ impl Producer {
         for (parcel, answer) in parcels.iter().zip(answers) {
             let results = match answer {
                 Ok(answer) => {
+                    self.pause.extend(answer.throttle_time_ms);
                     Vec::from_iter(answer.responses.into_iter().flat_map(|topic| topic.partition_responses))
                 }
                 Err(error) => {
@@ -249,12 +264,19 @@ impl Producer {
         let mut all =
             batches.into_iter().map(|batch| self.seal(topic, batch)).collect::<Result<Vec<_>, _>>()?;
 
-        let mut tries = Tries::begin();
+        let mut failed_tries = None;
         while offsets.contains(&None) {
+            // A producer that does not repeat serves a caller who waits, and who would rather be refused.
+            if self.repeats {
+                self.pause.wait(Duration::MAX).await;
+            }
+
+            let tries = failed_tries.get_or_insert_with(Tries::begin);
             let sent = self.round(client, topic, &mut all).await;
             *offsets = all.iter().map(|batch| batch.offset).collect();
             match sent {
-                Ok(()) => tries = Tries::begin(),
+                Ok(()) => failed_tries = None,
+                Err(error) if self.repeats && self.pause.follows(&error) => failed_tries = None,
                 Err(error) if self.may_repeat(&error) => tries.after(client, error).await?,
                 Err(error) => return Err(error),
             }

@@ -212,7 +212,8 @@ async fn send(
         (Some(base), _) => json!({ "partition": place.partition, "offset": base + i64::from(place.index), "error_code": null, "error": null }),
         // The REST Proxy has 2 for an error that is worth another try, and 1 for others.
         (None, failure) => {
-            let is_passing = failure.as_ref().is_some_and(|failure| failure.0.is_server_error() || failure.0 == StatusCode::TOO_MANY_REQUESTS);
+            let status = failure.as_ref().map(|failure| failure.0);
+            let is_passing = status.is_some_and(|status| status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS);
             json!({ "partition": null, "offset": null, "error_code": 1 + i32::from(is_passing), "error": "not acknowledged" })
         }
     });
