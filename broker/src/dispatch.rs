@@ -189,8 +189,17 @@ fn route(c: Call<'_>) -> Result<Step, CloseConnection> {
         69 => c.report(k69_consumer_group_describe::handle),
         74 => c.report(k74_list_config_resources::handle),
         75 => c.report(k75_describe_topic_partitions::handle),
+        76 => c.slow(k76_share_group_heartbeat::handle),
+        77 => c.report(k77_share_group_describe::handle),
+        78 => c.in_session(k78_share_fetch::handle),
+        79 => c.in_session(k79_share_acknowledge::handle),
         80 => c.slow(k80_add_raft_voter::handle),
         81 => c.slow(k81_remove_raft_voter::handle),
+        88 => c.slow(k88_streams_group_heartbeat::handle),
+        89 => c.report(k89_streams_group_describe::handle),
+        90 => c.report(k90_describe_share_group_offsets::handle),
+        91 => c.slow(k91_alter_share_group_offsets::handle),
+        92 => c.slow(k92_delete_share_group_offsets::handle),
         other => Err(CloseConnection(format!("API key {other} has no handler"))),
     }
 }
@@ -228,6 +237,18 @@ impl Call<'_> {
         F: Future<Output = Report<A>> + Send + 'static,
     {
         self.start(false, handler)
+    }
+
+    /// For a handler that begins with a step on its connection, and cannot be run twice.
+    fn in_session<Q: Message, A: Message, F>(
+        self,
+        handler: fn(Arc<Broker>, &Peer, Head, Q) -> F,
+    ) -> Result<Step, CloseConnection>
+    where
+        F: Future<Output = Report<A>> + Send + 'static,
+    {
+        let peer = self.peer;
+        self.start(true, |broker, head, q| handler(broker, peer, head, q))
     }
 
     fn start<Q: Message, A: Message, F>(

@@ -41,6 +41,7 @@ pub mod request;
 pub mod room;
 pub mod security;
 mod segment_ages;
+pub mod share_groups;
 pub mod slowness;
 pub mod topic_admin;
 pub mod topics;

@@ -55,11 +55,13 @@ pub type Report<M> = Result<Listed<M>, NoRoom>;
 pub struct Listed<M> {
     pub message: M,
     pub items: Option<(Encoded, Bytes)>,
+    /// The external records of a message without `items`.
+    pub slices: crate::net::out::Slices,
 }
 
 impl<M: Message> From<M> for Listed<M> {
     fn from(message: M) -> Listed<M> {
-        Listed { message, items: None }
+        Listed { message, items: None, slices: Default::default() }
     }
 }
 
@@ -140,7 +142,7 @@ impl<T: Message + 'static> Items<T> {
     /// The response. In `message`, the list of this type must be empty.
     pub fn within<M>(self, message: M) -> Listed<M> {
         let encoded = Encoded { of: TypeId::of::<T>(), count: self.count, bytes: self.bytes.len() as u32 };
-        Listed { message, items: Some((encoded, exact(self.bytes))) }
+        Listed { message, items: Some((encoded, exact(self.bytes))), slices: Default::default() }
     }
 }
 

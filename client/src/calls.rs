@@ -53,6 +53,10 @@ calls! {
     49 1 k49_alter_client_quotas AlterClientQuotasRequest AlterClientQuotasResponse;
     68 1 k68_consumer_group_heartbeat ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse;
     69 0 k69_consumer_group_describe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse;
+    77 1 k77_share_group_describe ShareGroupDescribeRequest ShareGroupDescribeResponse;
+    89 0 k89_streams_group_describe StreamsGroupDescribeRequest StreamsGroupDescribeResponse;
+    90 0 k90_describe_share_group_offsets DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse;
+    91 0 k91_alter_share_group_offsets AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse;
 }
 
 /// The timeout in a request, below that of every transport.

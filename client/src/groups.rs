@@ -1,6 +1,7 @@
 //! Lists, describes and deletes consumer groups, and reads and sets their offsets.
 
 use crate::error::{check, only};
+use crate::newer_groups::if_of_type;
 use crate::topics::by_topic;
 use crate::{Client, ClientError, Destination, Offsets, TopicPartition};
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use protocol::{ErrorCode, Message};
 pub struct ListedGroup {
     pub name: String,
     pub state: String,
-    /// `classic`, or `consumer` for the protocol of KIP-848.
+    /// `classic`, `consumer` for the protocol of KIP-848, `share` or `streams`.
     pub protocol: String,
     pub coordinator: i32,
 }
@@ -119,19 +120,20 @@ impl Client<'_> {
             let group = only(answer.groups)?;
             check(group.error_code, group.error_message.as_ref()).map(|()| Group::of_newer(group))
         });
-        match newer.await {
-            Err(error)
-                if error.is(ErrorCode::GROUP_ID_NOT_FOUND) || error.is(ErrorCode::UNSUPPORTED_VERSION) => {}
-            found => return found.map(Some),
+        if let Some(group) = if_of_type(newer.await)? {
+            return Ok(Some(group));
         }
 
         let request = DescribeGroupsRequest { groups: vec![name.into()], ..Default::default() };
-        self.insist(Destination::Group(name), &request, |answer| {
+        let classic = self.insist(Destination::Group(name), &request, |answer| {
             let group = only(answer.groups)?;
             check(group.error_code, group.error_message.as_ref())?;
             Ok((group.group_state != "Dead").then(|| Group::of_classic(group)))
-        })
-        .await
+        });
+        match classic.await? {
+            Some(group) => Ok(Some(group)),
+            None => self.share_or_streams_group(name).await,
+        }
     }
 
     pub async fn delete_group(&self, name: &str) -> Result<(), ClientError> {

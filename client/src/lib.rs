@@ -20,6 +20,7 @@ mod error;
 mod groups;
 mod login;
 mod member;
+mod newer_groups;
 mod producer;
 mod quotas;
 mod sockets;

@@ -14,7 +14,7 @@ use crate::primitive::{DecodeError, Message, Reader};
 pub const SERVED: &[i16] = &[
     0, 1, 2, 3, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31,
     32, 33, 34, 35, 36, 37, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 55, 57, 60, 61, 64, 65, 66, 68, 69, 74,
-    75, 80, 81,
+    75, 76, 77, 78, 79, 80, 81, 88, 89, 90, 91, 92,
 ];
 
 /// Bytes that the header of a request may take. An honest one is a client id and no tags.
@@ -93,7 +93,7 @@ mod tests {
         }
         assert_eq!(served(22).unwrap().max, 5, "the unstable version 6 is not served");
         assert_eq!(served(0).unwrap().advertised_min, 0);
-        assert!(served(76).is_none());
+        assert!(served(71).is_none());
     }
 
     fn header(client_id: usize, tag: usize, version: i16) -> Result<RequestHeader, DecodeError> {

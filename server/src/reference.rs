@@ -136,7 +136,7 @@ Set for one consumer group with `kafka-configs --entity-type groups`. The defaul
 
 ",
     );
-    sorted(GROUP_DEFINITIONS).into_iter().for_each(|d| config(&mut out, d, false));
+    sorted(&GROUP_DEFINITIONS).into_iter().for_each(|d| config(&mut out, d, false));
     out
 }
 

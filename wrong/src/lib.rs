@@ -308,6 +308,28 @@ pub enum Rule {
     PausedConnectionIsIdle,
     /// Other brokers are held to the default quotas.
     BrokersHaveQuotas,
+    /// A share group or a streams group answers before its change is stored.
+    AnsweredBeforeStored,
+    /// An older write of a share partition's state replaces a newer one.
+    LateShareWriteWins,
+    /// A leader writes a share partition's state after another has loaded it.
+    OldShareLeaderWrites,
+    /// A leader's write undoes the reset of a share group.
+    ShareStateOutlivesReset,
+    /// Records that an unclean election has replaced count as acknowledged.
+    ShareStateOutlivesTruncation,
+    /// A share partition's start moves over a record that is lent.
+    StartPassesLentRecord,
+    /// A member acknowledges records that are lent to another.
+    OtherMemberAcknowledges,
+    /// A share group that reads only committed records gets aborted ones.
+    AbortedRecordLent,
+    /// A connection that closes ends the share session that has replaced its own.
+    OldConnectionClosesSession,
+    /// An active task is given to a member before its owner has let go.
+    ActiveTaskHasTwoOwners,
+    /// A member of a streams group commits for a task that it has lost.
+    FencedStreamsMemberCommits,
     /// A token's header chooses the algorithm, whatever its key is for.
     TokenChoosesAlgorithm,
     /// A token of any issuer logs in.

@@ -19,7 +19,7 @@ const CONNECTION: u64 = 0;
 const POLL: Duration = Duration::from_millis(5);
 
 /// A record, with where it is.
-pub(super) struct Seen<'a> {
+pub(crate) struct Seen<'a> {
     pub offset: i64,
     pub timestamp: i64,
     /// When the broker got it. For a record from the table, its timestamp stands in.
@@ -30,7 +30,7 @@ pub(super) struct Seen<'a> {
 }
 
 /// What one read has given.
-pub(super) struct Batches {
+pub(crate) struct Batches {
     chunk: Chunk,
     /// The offsets that the read was to cover if it could.
     asked: Range<i64>,
@@ -86,7 +86,7 @@ impl Batches {
 
 /// Where a partition's batches come from.
 #[derive(Clone, Copy)]
-pub(super) struct BatchSource<'a> {
+pub(crate) struct BatchSource<'a> {
     pub broker: &'a Broker,
     pub replica: &'a Replica,
     /// The high watermark.

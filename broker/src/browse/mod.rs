@@ -6,7 +6,7 @@
 //! - A cold topic shows what its consumers get, so also the messages that only its table has.
 //! - Reads block although they are async, so they belong on a thread that may wait for the disk.
 
-mod batches;
+pub(crate) mod batches;
 mod decoder;
 mod fields;
 mod lane;

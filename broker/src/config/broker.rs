@@ -46,6 +46,7 @@ pub struct BrokerConfig {
     pub schemas: super::schemas::SchemasConfig,
     pub sql: SqlConfig,
     pub imports: super::imports::ImportConfig,
+    pub dead_letters: super::group::DeadLetterConfig,
     pub mirrors: super::mirrors::MirrorConfig,
     pub auto_create_topics: bool,
     pub num_partitions: i32,
@@ -310,6 +311,8 @@ fn group_config(r: &Reader<'_>) -> Result<GroupConfig, ConfigError> {
         max_size: r.number("group.max.size")?,
         offsets_retention_ms: r.number::<i64>("offsets.retention.minutes")? * 60_000,
         consumer: super::group::read(r)?,
+        share: super::group::read_share(r)?,
+        streams: super::group::read_streams(r)?,
     };
     if group.min_session_timeout_ms > group.max_session_timeout_ms {
         let why = "is above group.max.session.timeout.ms: no member could join";
@@ -410,6 +413,7 @@ impl BrokerConfig {
             log_retention_check_ms: r.number("log.retention.check.interval.ms")?,
             producer_id_expiration_ms: r.number("producer.id.expiration.ms")?,
             imports: super::imports::ImportConfig::read(&r, &lake.s3)?,
+            dead_letters: super::group::DeadLetterConfig::read(&r)?,
             mirrors: super::mirrors::MirrorConfig::read(&r)?,
             lake,
             rack: r.optional("broker.rack"),

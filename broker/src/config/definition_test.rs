@@ -65,7 +65,7 @@ fn words_are_taken_as_they_are_listed() {
 
 #[test]
 fn defaults_are_allowed() {
-    let all = BROKER_DEFINITIONS.iter().chain(&*DEFINITIONS).chain(GROUP_DEFINITIONS);
+    let all = BROKER_DEFINITIONS.iter().chain(&*DEFINITIONS).chain(&*GROUP_DEFINITIONS);
     for d in all.filter(|d| !d.default.is_empty()) {
         assert_eq!(d.check(d.default), Ok(()), "{}", d.name);
     }
@@ -73,7 +73,7 @@ fn defaults_are_allowed() {
 
 #[test]
 fn a_groups_config_has_the_brokers_default_and_range() {
-    for d in GROUP_DEFINITIONS {
+    for d in GROUP_DEFINITIONS.iter().filter(|d| d.broker_name != d.name) {
         let of_broker = super::broker::definition(d.broker_name).unwrap();
         assert_eq!((d.default, d.allowed, d.kind), (of_broker.default, of_broker.allowed, of_broker.kind));
     }
@@ -82,7 +82,7 @@ fn a_groups_config_has_the_brokers_default_and_range() {
 /// The texts are read by people in DescribeConfigs and in the manual.
 #[test]
 fn meanings_are_sentences() {
-    let all = BROKER_DEFINITIONS.iter().chain(&*DEFINITIONS).chain(GROUP_DEFINITIONS);
+    let all = BROKER_DEFINITIONS.iter().chain(&*DEFINITIONS).chain(&*GROUP_DEFINITIONS);
     let is_sentence = |d: &&Definition| d.doc.ends_with('.') && !d.doc.contains("  ") && d.doc.len() > 10;
     let wrong: Vec<&str> = all.filter(|d| !is_sentence(d)).map(|d| d.name).collect();
     assert!(wrong.is_empty(), "{wrong:?}");

@@ -127,7 +127,9 @@ impl IssuerConfig {
             Some(_) => return Err(format!("{KEYS_URL} must begin with https://, http:// or file:")),
             None if claims.issuer.as_deref().is_some_and(is_web) => {}
             None => {
-                return Err(format!("{KEYS_URL} is missing, and {ISSUER} is no URL that could name the keys"));
+                return Err(format!(
+                    "{KEYS_URL} is missing, and {ISSUER} is no URL that could name the keys"
+                ));
             }
         }
 

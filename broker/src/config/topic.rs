@@ -52,6 +52,7 @@ pub struct TopicConfig {
     pub flush_ms: i64,
     pub write_caching: bool,
     pub unclean_leader_election: bool,
+    pub takes_dead_letters: bool,
     pub throttled: Arc<Throttles>,
     pub depth: Depth,
     pub validated: Validated,
@@ -174,6 +175,7 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         flush_ms: long("flush.ms"),
         // Syncing each record contradicts acknowledging before the sync; Kafka's durable setting wins.
         write_caching: flag("write.caching") && long("flush.messages") > 1,
+        takes_dead_letters: flag("errors.deadletterqueue.group.enable"),
         unclean_leader_election: flag("unclean.leader.election.enable"),
         throttled: Arc::new(Throttles {
             leaders: Throttled::parse(text("leader.replication.throttled.replicas")),

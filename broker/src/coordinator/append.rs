@@ -1,9 +1,16 @@
-//! Appends by the broker's own tasks: a coordinator's records, or a transaction marker.
+//! Appends by the broker's own tasks: a coordinator's records, a transaction marker, lines of the audit log, dead letters.
 
+use crate::broker::Broker;
+use crate::error_of::of_log;
 use crate::replicas::Replica;
+use bytes::Bytes;
+use protocol::ErrorCode;
+use protocol::records::BatchHeader;
 use replica::partition::Produced;
 use replica::partition::wake::{AckToken, Mailbox};
+use rules::error_of::of_refuse;
 use rules::partition::Ack;
+use rules::partition::producer::Origin;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,5 +51,23 @@ impl Begun {
             Produced::Now(ack) => ack,
             Produced::Waiting => self.later.await.unwrap_or(Ack::Lost),
         }
+    }
+}
+
+/// Appends a batch that a broker has made and validated, as a producer with `acks=all` would.
+pub async fn append_checked(
+    broker: &Broker,
+    replica: &Arc<Replica>,
+    batch: &Bytes,
+    header: &BatchHeader,
+) -> Result<(), ErrorCode> {
+    ready(replica).await;
+    let now = broker.clock.now();
+    let begun = Begun::new(|token| replica.produce(now, batch, header, Origin::CLIENT, true, || token));
+    match begun.map_err(|e| of_log(&e))?.ack().await {
+        Ack::Stored { .. } => Ok(()),
+        Ack::Refused(why) => Err(of_refuse(&why)),
+        Ack::Lost => Err(ErrorCode::KAFKA_STORAGE_ERROR),
+        Ack::Moved => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
     }
 }

@@ -7,5 +7,6 @@ pub(crate) mod cold;
 pub mod parked;
 pub mod plan;
 pub(crate) mod rack;
+pub mod seek;
 pub mod uncached;
 pub mod wanted;

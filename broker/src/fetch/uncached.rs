@@ -32,6 +32,10 @@ pub async fn read_once(slice: Slice, steps: Steps) -> io::Result<Slice> {
 pub struct Loaded(Vec<io::Result<()>>);
 
 impl Loaded {
+    pub fn is_whole(&self) -> bool {
+        !self.0.is_empty() && self.0.iter().all(Result::is_ok)
+    }
+
     /// Gives each partition whose records could not be read an error.
     pub fn refuse_unread(&self, partitions: &mut [PartitionData]) {
         for p in partitions {

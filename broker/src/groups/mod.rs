@@ -3,6 +3,7 @@
 //! Its decisions are in `rules::groups::coordinator`. It shares the loop in `coordinator` with `transactions`.
 
 mod forward;
+pub mod journaled;
 
 use crate::broker::Broker;
 use crate::coordinator::{self, Caller, Handle, Twin, mismatch};

@@ -26,12 +26,20 @@ const FEATURES: &[Feature] = &[
     // Lipno's metadata is not Kafka's, but admin tools infer the Kafka version from this level. 30 is that of 4.3.
     Feature { name: "metadata.version", min: 7, max: 30, level: 30 },
     Feature { name: "group.version", min: 0, max: 1, level: 1 },
+    Feature { name: "share.version", min: 0, max: 2, level: 2 },
+    Feature { name: "streams.version", min: 0, max: 1, level: 1 },
     Feature { name: "transaction.version", min: 0, max: 2, level: 2 },
 ];
 
+/// Share groups and streams groups are on once all brokers know them.
+fn is_on(broker: &Broker, f: &Feature) -> bool {
+    !["share.version", "streams.version"].contains(&f.name)
+        || broker.metadata.image().supports(metadata::GROUPS_LEVEL)
+}
+
 /// The finalized level of a feature; `None` if it is unknown.
-pub fn level_of(name: &str) -> Option<i16> {
-    FEATURES.iter().find(|f| f.name == name).map(|f| f.level)
+pub fn level_of(broker: &Broker, name: &str) -> Option<i16> {
+    FEATURES.iter().find(|f| f.name == name).map(|f| if is_on(broker, f) { f.level } else { 0 })
 }
 
 /// Clients before version 4 refuse a feature that begins at level 0: it is left out of their responses.
@@ -71,7 +79,7 @@ fn is_valid(text: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '.'))
 }
 
-pub async fn handle(_broker: Arc<Broker>, head: Head, q: ApiVersionsRequest) -> ApiVersionsResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: ApiVersionsRequest) -> ApiVersionsResponse {
     let named =
         head.version < 3 || (is_valid(&q.client_software_name) && is_valid(&q.client_software_version));
     if !named {
@@ -85,7 +93,7 @@ pub async fn handle(_broker: Arc<Broker>, head: Head, q: ApiVersionsRequest) -> 
             .map(supported)
             .collect(),
         finalized_features_epoch: 1,
-        finalized_features: FEATURES.iter().map(finalized).collect(),
+        finalized_features: FEATURES.iter().filter(|f| is_on(&broker, f)).map(finalized).collect(),
         ..Default::default()
     }
 }

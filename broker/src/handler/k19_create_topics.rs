@@ -149,6 +149,21 @@ async fn create(
     Ok((id, p))
 }
 
+/// Creates a topic that another API needs for its caller. The attempt counts for the quota, and is in the audit log.
+pub(super) async fn create_one(
+    broker: &Broker,
+    head: &Head,
+    creator: Access<'_>,
+    topic: &CreatableTopic,
+    partitions_left: &mut usize,
+) -> Result<(), Failed> {
+    creator.topic_name(Op::Create, &topic.name).map_err(topic_admin::refused)?;
+
+    let created = create(broker, head, creator, topic, None, partitions_left).await;
+    head.access(broker).changed(Op::Create, Kind::Topic, &topic.name, "", topic_admin::code_of(&created));
+    created.map(drop)
+}
+
 pub async fn handle(broker: Arc<Broker>, head: Head, q: CreateTopicsRequest) -> Report<CreateTopicsResponse> {
     head.need(q.topics.len().min(limits::CREATED_PARTITIONS_MAX) * DESCRIBED_BYTES)?;
     let access = head.access(&broker);

@@ -113,19 +113,11 @@ fn group_entries(broker: &Broker, name: &str) -> Vec<Entry<'static>> {
         if let Some(v) = own.and_then(|o| o.get(d.name)) {
             sources.push((SOURCE_GROUP, d.name, v.clone()));
         }
-        let default = BROKER_DEFINITIONS.iter().find(|b| b.name == d.broker_name).map_or("", |b| b.default);
         if let Some(v) = broker.config.set.get(d.broker_name) {
             sources.push((SOURCE_STATIC_BROKER, d.broker_name, v.clone()));
         }
-        sources.push((SOURCE_DEFAULT, d.broker_name, default.to_string()));
-        Entry {
-            name: d.name,
-            kind: Kind::Int as i8,
-            doc: d.doc,
-            read_only: false,
-            may_be_null: false,
-            sources,
-        }
+        sources.push((SOURCE_DEFAULT, d.broker_name, d.default.to_string()));
+        Entry { name: d.name, kind: d.kind as i8, doc: d.doc, read_only: false, may_be_null: false, sources }
     };
     GROUP_DEFINITIONS.iter().map(entry).collect()
 }

@@ -23,6 +23,7 @@ use protocol::message::k44_incremental_alter_configs::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use protocol::{ErrorCode, Str};
+use rules::groups::share::settings::DEAD_LETTER_TOPIC;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -162,6 +163,10 @@ async fn alter_group(broker: &Broker, r: &AlterConfigsResource, validate_only: b
         };
         let checked = value.as_ref().map_or(Ok(()), |v| group::check(&reader, &c.name, v));
         checked.map_err(|e| (ErrorCode::INVALID_CONFIG, e.to_string()))?;
+        if let Some(topic) = value.as_ref().filter(|topic| c.name == DEAD_LETTER_TOPIC && !topic.is_empty()) {
+            crate::share_groups::letters::check_topic(broker, topic)
+                .map_err(|why| (ErrorCode::INVALID_CONFIG, why))?;
+        }
         changes.insert(c.name.to_string(), value);
     }
     if !validate_only {

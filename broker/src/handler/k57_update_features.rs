@@ -10,8 +10,8 @@ use protocol::message::k57_update_features::{UpdateFeaturesRequest, UpdateFeatur
 use protocol::{ErrorCode, Str};
 use std::sync::Arc;
 
-fn refusal(u: &FeatureUpdateKey) -> Option<String> {
-    match level_of(&u.feature) {
+fn refusal(broker: &Broker, u: &FeatureUpdateKey) -> Option<String> {
+    match level_of(broker, &u.feature) {
         Some(level) if level == u.max_version_level => None,
         Some(level) => {
             Some(format!("{} is at level {level}, which cannot be changed in this version", u.feature))
@@ -25,7 +25,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: UpdateFeaturesRequest) -
         return UpdateFeaturesResponse { error_code: e.0, ..Default::default() };
     }
     let all: Vec<(Str, Option<String>)> =
-        q.feature_updates.iter().map(|u| (u.feature.clone(), refusal(u))).collect();
+        q.feature_updates.iter().map(|u| (u.feature.clone(), refusal(&broker, u))).collect();
     // All updates succeed or fail together. Before version 2 success is reported for each.
     let failed = all.iter().find_map(|(_, why)| why.clone());
     let is_each_told = head.version < 2 && failed.is_none();

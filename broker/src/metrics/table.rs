@@ -65,7 +65,11 @@ table! {
     FETCH_COLD: Counter "lipno_fetch_cold_total" []
         "Fetches whose records were not in memory and had to be read from disk";
     CONSUMER_LAG: Gauge "lipno_consumer_lag" ["group" "topic" "partition"]
-        "Records between a group's committed offset and the high watermark";
+        "Records between a group's committed offset, or a share group's oldest unfinished record, and the high watermark";
+    SHARE_SESSIONS: Gauge "lipno_share_sessions" []
+        "Members of share groups that fetch from this broker";
+    DEAD_LETTERS: Counter "lipno_dead_letters_total" ["topic"]
+        "Letters that share groups have written to a dead-letter topic";
     TOPIC_BYTES_IN: Counter "lipno_topic_bytes_in_total" ["topic"]
         "Bytes of record batches produced to a topic";
     TOPIC_RECORDS_IN: Counter "lipno_topic_records_in_total" ["topic"]

@@ -65,7 +65,7 @@ pub async fn serve(
         }
         let mut handler = match frame.first_chunk() {
             Some([0, 0]) => audit_rows(broker.clone(), &frame)?,
-            Some(&questions::KEY) => questions::answer(broker, &frame)?,
+            Some(&(questions::KEY | crate::share_groups::link::KEY)) => questions::answer(broker, &frame)?,
             Some([0, 1]) => return Err(invalid("Fetch is not served on this lane")),
             _ => match dispatch::dispatch(broker, &peer, 0, &frame, None).map_err(invalid)? {
                 Step::Slow(handler, ..) => Box::pin(async move {

@@ -90,8 +90,19 @@ impl Calls {
 
     /// Sends a question of the lake and waits for the answer. The other broker must know `MOVES_LEVEL`.
     pub async fn ask(&self, to: BrokerId, question: &[u8], timeout: Duration) -> Result<Bytes, CallError> {
+        self.ask_under(questions::KEY, to, question, timeout).await
+    }
+
+    pub(crate) async fn ask_under(
+        &self,
+        key: [u8; 2],
+        to: BrokerId,
+        question: &[u8],
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
         let correlation = self.next.fetch_add(1, Ordering::Relaxed) & i32::MAX;
-        let frame = self.exchange(to, correlation, questions::frame(correlation, question), timeout).await?;
+        let frame =
+            self.exchange(to, correlation, questions::frame(key, correlation, question), timeout).await?;
         Ok(questions::body(&frame))
     }
 

@@ -3,14 +3,18 @@
 //! ```text
 //! question: length i32, key ff ff, correlation i32, body        answer: length i32, correlation i32, body
 //! ```
-//! Invariant: bodies are passed on unread. `ask` writes them, and the `Answerer` answers them.
+//! Invariant: bodies are passed on unread. `ask` writes them, and the `Answerer` answers them. Share groups have a key of
+//! their own (`share_groups::link`), because their calls are too frequent for JSON.
 
 use super::wire::invalid;
 use crate::broker::Broker;
 use crate::net::out::Answer;
+use crate::share_groups::link;
 use bytes::{BufMut, Bytes, BytesMut};
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::io;
+use std::sync::Arc;
 
 pub const KEY: [u8; 2] = [0xff; 2];
 
@@ -26,8 +30,8 @@ fn framed(parts: &[&[u8]]) -> BytesMut {
 }
 
 /// The whole frame of a question.
-pub fn frame(correlation: i32, body: &[u8]) -> BytesMut {
-    framed(&[&KEY, &correlation.to_be_bytes(), body])
+pub fn frame(key: [u8; 2], correlation: i32, body: &[u8]) -> BytesMut {
+    framed(&[&key, &correlation.to_be_bytes(), body])
 }
 
 /// The body of an answer frame whose length prefix is already removed.
@@ -36,9 +40,12 @@ pub fn body(answer: &Bytes) -> Bytes {
 }
 
 /// The handler of a question frame whose length prefix is already removed.
-pub fn answer(broker: &Broker, frame: &Bytes) -> io::Result<BoxFuture<'static, Answer>> {
+pub fn answer(broker: &Arc<Broker>, frame: &Bytes) -> io::Result<BoxFuture<'static, Answer>> {
     let &[_, _, a, b, c, d] = frame.first_chunk().ok_or_else(|| invalid("a question has no header"))?;
-    let asked = broker.calls.answerer.get().map(|answer| answer(frame.slice(6..)));
+    let asked = match frame.starts_with(&link::KEY) {
+        true => Some(link::answer(broker.clone(), frame.slice(6..)).boxed()),
+        false => broker.calls.answerer.get().map(|answer| answer(frame.slice(6..))),
+    };
     Ok(Box::pin(async move {
         let body = match asked {
             Some(answer) => answer.await,

@@ -126,7 +126,7 @@ impl Head {
 
     pub(crate) fn bounded<M: Message>(&self, answer: Listed<M>) -> Result<Answer, Unanswered> {
         let (encoded, items) = answer.items.unzip();
-        let slices = items.map(Slice::Bytes).into_iter().collect();
+        let slices = items.map(Slice::Bytes).into_iter().chain(answer.slices).collect();
         let answer = self.encode(&answer.message, slices, limits::ANSWER_BYTES_MAX, encoded);
         if answer.head.len() > limits::ANSWER_BYTES_MAX { Err(self.too_large()) } else { Ok(answer) }
     }

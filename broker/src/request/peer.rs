@@ -32,6 +32,8 @@ pub struct Peer {
     pub(crate) is_local: bool,
     /// Its listener asks for a login, which is still to come.
     pub(crate) awaits_login: bool,
+    /// The share sessions that were opened on this connection, and end with it.
+    pub(crate) share_sessions: RefCell<Vec<crate::share_groups::session::SessionGuard>>,
     /// The memory that was granted to the request at the front, if it is large.
     pub claim: Option<Arc<Claim>>,
     /// Bytes that a client's request may take without a claim.
@@ -55,6 +57,7 @@ impl Peer {
             meters: RefCell::default(),
             is_local: false,
             awaits_login: false,
+            share_sessions: RefCell::default(),
             claim: None,
             unclaimed_room: limits::LIGHT_BYTES_MAX,
             work,

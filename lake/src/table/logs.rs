@@ -14,7 +14,7 @@ use crate::table::progress::{append_ms_before, lacking};
 use crate::table::role;
 use bytes::Bytes;
 use lipno_broker::broker::Broker;
-use lipno_broker::handler::k02_list_offsets;
+use lipno_broker::fetch::seek;
 use lipno_broker::peer::ask::{self, AskError, PeerAnswer, SOON, plain};
 use lipno_broker::replicas::{Replica, sound_chunk_at};
 use lipno_broker::topics::TopicEntry;
@@ -360,7 +360,7 @@ pub async fn offset_of_time(
 
 async fn time_here(replica: &Arc<Replica>, ms: i64) -> Result<(i64, Option<i64>), LakeError> {
     let log_start = replica.ends().log_start;
-    let found = k02_list_offsets::offset_of_time(replica, ms).await;
+    let found = seek::offset_of_time(replica, ms).await;
     Ok((log_start, found.map_err(|e| Retry(format!("Kafka error code {}", e.0).into()))?))
 }
 

@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 /// The highest metadata level (version of the rules in `machine::apply`) that this release supports. Single-broker releases have
 /// 0.
-pub const LEVEL: u32 = QUOTA_LEVEL;
+pub const LEVEL: u32 = GROUPS_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
@@ -63,6 +63,8 @@ pub const QUIET_LEVEL: u32 = 12;
 pub const MIRROR_LEVEL: u32 = 13;
 /// Clients can have quotas. The first one raises the level to this one.
 pub const QUOTA_LEVEL: u32 = 14;
+/// There can be share groups and streams groups. The first one raises the level to this one.
+pub const GROUPS_LEVEL: u32 = 15;
 /// The topic config that says whether a table goes to outer catalogs.
 pub const PUBLISH_CONFIG: &str = "lake.publish";
 /// The default replication factor, if there are enough brokers.

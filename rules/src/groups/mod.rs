@@ -1,4 +1,4 @@
-//! Consumer groups: the classic protocol, the consumer protocol (KIP-848), committed offsets, and their coordinator.
+//! Consumer groups: the classic protocol, the consumer protocol (KIP-848), share and streams groups, committed offsets, and their coordinator.
 //!
 //! The group coordinator feeds events in and carries out the actions that come out. Time is monotonic milliseconds for sessions
 //! and rebalances, wall-clock milliseconds for offset expiry, both given as values.
@@ -7,9 +7,12 @@ pub mod classic;
 pub mod consumer;
 pub mod coordinator;
 pub mod in_flight;
+pub mod journal;
 mod member_size;
 pub mod offsets;
 pub mod pending;
+pub mod share;
+pub mod streams;
 
 pub use classic::{Action, Group, GroupState, JoinAnswer, JoinRequest, MemberView, Persist, SyncAnswer};
 pub use member_size::MemberSize;
@@ -27,6 +30,8 @@ pub struct GroupConfig {
     pub max_size: usize,
     pub offsets_retention_ms: i64,
     pub consumer: consumer::ConsumerConfig,
+    pub share: share::ShareConfig,
+    pub streams: streams::StreamsConfig,
 }
 
 impl Default for GroupConfig {
@@ -38,6 +43,8 @@ impl Default for GroupConfig {
             max_size: 1_000,
             offsets_retention_ms: 7 * 24 * 3600 * 1000,
             consumer: consumer::ConsumerConfig::default(),
+            share: share::ShareConfig::default(),
+            streams: streams::StreamsConfig::default(),
         }
     }
 }

@@ -9,10 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Stands for the leader epoch in an offset that a mirror has copied. Clients cannot commit it, and are told -1.
 pub const COPIED_EPOCH: i32 = i32::MIN;
+/// Marks the start offset of a share group among committed offsets, in saves and lists. Clients cannot commit it either.
+pub const SHARE_EPOCH: i32 = i32::MIN + 1;
 
 /// A leader epoch that comes from a client or goes to one.
 pub fn epoch_of_client(leader_epoch: i32) -> i32 {
-    if leader_epoch == COPIED_EPOCH { -1 } else { leader_epoch }
+    if leader_epoch <= SHARE_EPOCH { -1 } else { leader_epoch }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

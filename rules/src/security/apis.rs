@@ -17,8 +17,8 @@ pub const fn needs(key: i16) -> Option<&'static [(Op, Kind)]> {
         23 => &[(Describe, Topic), (ClusterAction, Cluster)],
         2 | 75 => &[(Describe, Topic)],
         3 => &[(Describe, Topic), (Create, Cluster), (Create, Topic)],
-        8 => &[(Read, Group), (Read, Topic)],
-        9 | 69 => &[(Describe, Group), (Describe, Topic)],
+        8 | 78 | 79 | 91 => &[(Read, Group), (Read, Topic)],
+        9 | 69 | 77 | 89 | 90 => &[(Describe, Group), (Describe, Topic)],
         10 => &[(Describe, Group), (Describe, TransactionalId)],
         11..=14 => &[(Read, Group)],
         15 => &[(Describe, Group)],
@@ -39,19 +39,20 @@ pub const fn needs(key: i16) -> Option<&'static [(Op, Kind)]> {
         33 | 44 => &[(AlterConfigs, Topic), (AlterConfigs, Group), (AlterConfigs, Cluster)],
         37 => &[(Alter, Topic)],
         42 => &[(Delete, Group)],
-        47 => &[(Delete, Group), (Read, Topic)],
+        47 | 92 => &[(Delete, Group), (Read, Topic)],
         48 | 74 => &[(DescribeConfigs, Cluster)],
         49 => &[(AlterConfigs, Cluster)],
         65 => &[(Describe, TransactionalId), (Describe, Topic)],
         66 => &[(Describe, TransactionalId)],
-        68 => &[(Read, Group), (Describe, Topic)],
+        68 | 76 => &[(Read, Group), (Describe, Topic)],
+        88 => &[(Read, Group), (Describe, Topic), (Create, Cluster), (Create, Topic)],
         _ => return None,
     })
 }
 
 /// Whether the API is an administrator's, whose changes the audit log must have.
 pub const fn administers(key: i16) -> bool {
-    matches!(key, 19..=21 | 27 | 30 | 31 | 33 | 37 | 42..=45 | 47 | 49 | 51 | 64 | 80 | 81)
+    matches!(key, 19..=21 | 27 | 30 | 31 | 33 | 37 | 42..=45 | 47 | 49 | 51 | 64 | 80 | 81 | 91 | 92)
 }
 
 const _: () = {

@@ -14,7 +14,7 @@ use protocol::ErrorCode;
 use serde_json::json;
 use std::collections::BTreeSet;
 
-/// List consumer groups, show their lag, reset their offsets, and delete them
+/// List consumer, share and streams groups, show their lag, reset their offsets, and delete them
 #[derive(Debug, Args)]
 pub struct GroupArgs {
     #[command(subcommand)]
@@ -106,9 +106,14 @@ async fn known_ends(cluster: &Connected, places: &BTreeSet<TopicPartition>) -> R
     Ok(cluster.kafka.offsets(&led, Bound::End, Isolation::Uncommitted).await?)
 }
 
+/// A share group's offset is its oldest record that is not finished.
+async fn offsets(cluster: &Connected, name: &str, is_share: bool) -> Result<Offsets, String> {
+    Ok(if is_share { cluster.kafka.share_starts(name).await? } else { cluster.kafka.committed(name).await? })
+}
+
 async fn describe(cluster: &Connected, name: &str) -> Result<Answer, String> {
     let group = existing(cluster, name).await?;
-    let committed = cluster.kafka.committed(name).await?;
+    let committed = offsets(cluster, name, group.is_share()).await?;
     let assigned = group.members.iter().flat_map(|member| &member.partitions);
     let places = BTreeSet::from_iter(committed.keys().chain(assigned).cloned());
     let ends = known_ends(cluster, &places).await?;
@@ -120,11 +125,15 @@ async fn describe(cluster: &Connected, name: &str) -> Result<Answer, String> {
         let offset = committed.get(place).copied();
         let end = ends.get(place).copied();
         let lag = end.zip(offset).map(|(end, offset)| end - offset);
-        let member = group.members.iter().find(|member| member.partitions.contains(place));
+        let mut readers = group.members.iter().filter(|member| member.partitions.contains(place));
+        let member = readers.next();
         total += lag.unwrap_or(0).max(0);
 
-        let reader =
-            member.map_or_else(|| "-".into(), |member| format!("{} {}", member.client_id, member.host));
+        let reader = match (member, readers.count()) {
+            (None, _) => "-".into(),
+            (Some(member), 0) => format!("{} {}", member.client_id, member.host),
+            (Some(member), others) => format!("{} {} and {others} more", member.client_id, member.host),
+        };
         rows.push(vec![
             place.topic.clone(),
             place.partition.to_string(),
@@ -182,12 +191,14 @@ impl Reset {
 
     async fn run(&self, cluster: &Connected) -> Result<Answer, String> {
         let name = &self.group;
-        let is_in_use = cluster.kafka.group(name).await?.is_some_and(|group| !group.members.is_empty());
+        let group = cluster.kafka.group(name).await?;
+        let is_share = group.as_ref().is_some_and(Group::is_share);
+        let is_in_use = group.is_some_and(|group| !group.members.is_empty());
         if is_in_use && !self.dry_run {
             return Err(client::ClientError::from(ErrorCode::NON_EMPTY_GROUP).into());
         }
 
-        let committed = cluster.kafka.committed(name).await?;
+        let committed = offsets(cluster, name, is_share).await?;
         let targets = self.targets(cluster, &committed).await?;
         let mut rows = Vec::new();
         let mut partitions = Vec::new();
@@ -205,7 +216,10 @@ impl Reset {
                 &cluster.http.url,
                 &format!("set\n{text}as the offsets of the group {}", printable(name)),
             )?;
-            cluster.kafka.set_offsets(name, &targets).await?;
+            match is_share {
+                true => cluster.kafka.set_share_starts(name, &targets).await?,
+                false => cluster.kafka.set_offsets(name, &targets).await?,
+            }
         }
         Ok(Answer::done(json!({ "group": name, "is_set": !self.dry_run, "partitions": partitions }), text))
     }

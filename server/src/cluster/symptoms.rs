@@ -9,8 +9,8 @@
 
 use super::troubles::{
     CATALOGS, COLD, COORDINATOR, DAMAGE, DOUBT, FILES, FULL, HANGING, IMPORTS, ISSUER, KEPT_FILES, KEYS,
-    LOST, MIRRORS, OFFLINE, PUBLISH, SAVES, SCHEDULED, SET_ASIDE, SLOW, SLOW_BROKER, SQL, STORE, SUSPENDED,
-    TABLE, WRITES,
+    LOST, MIRRORS, OFFLINE, PUBLISH, SAVES, SCHEDULED, SET_ASIDE, SHARE_GROUPS, SLOW, SLOW_BROKER, SQL,
+    STORE, SUSPENDED, TABLE, WRITES,
 };
 use crate::import::Imports;
 use crate::mirror::{self, Mirrors};
@@ -126,6 +126,7 @@ impl Symptoms {
             SCHEDULED.of(sql.failing()),
             IMPORTS.of(self.imports.failing()),
             MIRRORS.of(mirror::status::unwell(broker, mirrors)),
+            SHARE_GROUPS.quoting(broker.share_groups.troubles()),
             ISSUER.quoting(Vec::from_iter(broker.issuer.get().and_then(|issuer| issuer.failure()))),
             KEYS.quoting(Vec::from_iter(lake.vendor.get().and_then(|vendor| vendor.error()))),
         ];

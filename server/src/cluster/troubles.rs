@@ -109,6 +109,8 @@ pub const SCHEDULED: Kind = kind(
 );
 pub const IMPORTS: Kind = kind("imports", "imports stand still on", "lipno import status has the cause");
 pub const MIRRORS: Kind = kind("mirrors", "mirrors stand still on", "lipno mirror status has the cause");
+pub const SHARE_GROUPS: Kind =
+    kind("share_groups", "share groups stand still on", "Their records wait, and none is lost");
 /// A note and not a problem, because a rolling restart must be able to go on.
 pub const ISSUER: Kind = kind(
     "issuer",
@@ -144,6 +146,7 @@ pub const KINDS: &[Kind] = &[
     SCHEDULED,
     IMPORTS,
     MIRRORS,
+    SHARE_GROUPS,
     ISSUER,
     CLOCK,
     LINK,

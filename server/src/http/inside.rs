@@ -44,6 +44,13 @@ fn client_error(Failure(status, why): Failure) -> ClientError {
     }
 }
 
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Failure {
+        let status = error.code().map_or(StatusCode::SERVICE_UNAVAILABLE, |code| Failure::from(code).0);
+        Failure(status, error.to_string())
+    }
+}
+
 struct Inside(Caller);
 
 impl Transport for Inside {

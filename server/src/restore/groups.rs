@@ -10,7 +10,7 @@ use lake::jobs::saves::newest::SaveReader;
 use lake::table::saves::format::{self, GroupOffset, GroupOffsetsPart, SaveNotes};
 use protocol::ids::TopicId;
 use rules::cold::saves::Mark;
-use rules::groups::offsets::COPIED_EPOCH;
+use rules::groups::offsets::{COPIED_EPOCH, SHARE_EPOCH};
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError;
 
@@ -60,7 +60,13 @@ impl SavedOffsets {
     pub fn restore(&self, topics: &[TopicPlan], report: &mut Report) -> GroupOffsetsPart {
         let by_name: BTreeMap<&String, &TopicPlan> =
             topics.iter().map(|topic| (&topic.report.name, topic)).collect();
-        let safe = of_known_topics(&self.safe, &by_name);
+        let mut safe = of_known_topics(&self.safe, &by_name);
+        // A name may have passed between a share group and another type since.
+        let is_share = |saved: &GroupOffset| saved.leader_epoch == SHARE_EPOCH;
+        let types =
+            BTreeMap::from_iter(self.newest.groups.iter().map(|saved| (&saved.group, is_share(saved))));
+        safe.retain(|_, saved| types.get(&saved.group).is_none_or(|newest| *newest == is_share(saved)));
+
         let mut all = safe.clone();
         all.extend(of_known_topics(&self.newest, &by_name));
 
@@ -113,7 +119,8 @@ fn restored_offset(
     partition: &PartitionPlan,
 ) -> GroupOffset {
     // An offset below the start would be reset, perhaps to the end.
-    let leader_epoch = if newest.leader_epoch == COPIED_EPOCH { COPIED_EPOCH } else { -1 };
+    let leader_epoch =
+        if [COPIED_EPOCH, SHARE_EPOCH].contains(&newest.leader_epoch) { newest.leader_epoch } else { -1 };
     let start =
         GroupOffset { offset: partition.start, leader_epoch, metadata: String::new(), ..newest.clone() };
     let safe = safe.filter(|safe| safe.offset >= partition.start).unwrap_or(&start);

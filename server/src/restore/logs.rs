@@ -8,13 +8,15 @@ use lake::table::saves::format::{GroupOffset, GroupOffsetsPart};
 use lipno_broker::clock::Clock;
 use lipno_broker::lake::cold::keeps_bytes;
 use lipno_broker::topics::OFFSETS_TOPIC;
-use metadata::Topic;
+use metadata::Image;
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use protocol::records::rewrite::filler;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use rules::coordinator::route::partition_of;
-use rules::groups::coordinator::records;
-use rules::groups::offsets::CommittedOffset;
+use rules::groups::coordinator::{journal_records, records};
+use rules::groups::journal::{Record, RecordKey, RecordValue};
+use rules::groups::offsets::{CommittedOffset, SHARE_EPOCH};
+use rules::groups::share::{Place, ShareState};
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use storage::seed::Seed;
 use tiering::cold::ColdFileCache;
@@ -86,7 +88,7 @@ pub async fn write(job: &Job<'_>, store: &Store, plan: &mut Plan) -> Result<(), 
     for topic in &mut plan.topics {
         logs.topic(topic).await?;
     }
-    plan.image.topic(OFFSETS_TOPIC).map_or(Ok(()), |topic| logs.groups(topic, &plan.offsets))
+    logs.groups(&plan.image, &plan.offsets)
 }
 
 impl Logs<'_> {
@@ -189,7 +191,8 @@ impl Logs<'_> {
         log.finish(topic.partitions.first().map_or(0, |partition| partition.next))
     }
 
-    fn groups(&mut self, topic: &Topic, offsets: &GroupOffsetsPart) -> Result<(), String> {
+    fn groups(&mut self, image: &Image, offsets: &GroupOffsetsPart) -> Result<(), String> {
+        let Some(topic) = image.topic(OFFSETS_TOPIC) else { return Ok(()) };
         let now_ms = Clock::new().now().wall_ms;
         let mut logs = BTreeMap::new();
         for GroupOffset { group, topic: name, partition, offset, leader_epoch, metadata } in &offsets.groups {
@@ -201,7 +204,14 @@ impl Logs<'_> {
                 commit_ms: now_ms,
                 expire_ms: -1,
             };
-            let pair = records::offset(group, name, *partition, Some(&committed));
+            let pair = match image.topic(name).filter(|_| *leader_epoch == SHARE_EPOCH) {
+                Some(read) => {
+                    let key = RecordKey::ShareState(Place { topic: read.id.0, partition: *partition });
+                    let value = Some(RecordValue::ShareState(ShareState::starting_at(*offset)));
+                    journal_records::record(group, &Record { key, value })
+                }
+                None => records::offset(group, name, *partition, Some(&committed)),
+            };
 
             let home = partition_of(group, topic.partitions.len());
             let log = match logs.entry(home) {

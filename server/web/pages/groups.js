@@ -55,7 +55,12 @@ export const GROUP_COLUMNS = {
     kind: "name",
     cell: (group) => html`<a href=${link(["groups"], { group: group.name })}>${name(group.name)}</a>`,
   },
-  state: { title: "State", cell: (group) => stateBadge(group.state) },
+  state: {
+    title: "State",
+    cell: (group) =>
+      html`${stateBadge(group.state)}
+      ${["share", "streams"].includes(group.kind) && html`<span class="faint">${group.kind}</span>`}`,
+  },
   topics: {
     title: "Topics",
     kind: "clip",

@@ -740,7 +740,8 @@ impl Node {
                         }
                     }
                     Entry::Group { group, state: None } => m.groups.forgotten(group),
-                    Entry::Group { .. } | Entry::Consumer { .. } | Entry::Other => {}
+                    Entry::Group { .. } | Entry::Consumer { .. } | Entry::Journaled { .. } | Entry::Other => {
+                    }
                 }
             }
         }

@@ -19,6 +19,7 @@ const REPLICAS: Allowed = Range(1, i16::MAX as i64);
 pub static BROKER_DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
     [
         GENERAL,
+        super::groups::OF_BROKERS,
         super::cold::COLD,
         CATALOGS,
         super::schemas::OF_BROKERS,

@@ -494,6 +494,13 @@ static GENERAL: &[Definition] = &[
         "Tiered storage, which makes the topic cold: records older than local.retention.ms leave the disks, and consumers get them from the table. \
          As a broker's config it means lake.cold.default.",
     ),
+    own(
+        "errors.deadletterqueue.group.enable",
+        Kind::Bool,
+        "false",
+        Allowed::Bool,
+        "Let share groups write their dead letters to the topic.",
+    ),
     hint(
         "segment.index.bytes",
         Kind::Int,

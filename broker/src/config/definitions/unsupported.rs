@@ -7,14 +7,6 @@ use crate::config::Kind;
 
 pub(crate) static OF_TOPICS: &[Definition] = &[
     Definition {
-        name: "errors.deadletterqueue.group.enable",
-        kind: Kind::Bool,
-        default: "false",
-        broker_name: "errors.deadletterqueue.group.enable",
-        allowed: Allowed::OnlyDefault("Lipno has no share groups"),
-        doc: "No topic is a dead-letter queue of share groups, because Lipno has no share groups.",
-    },
-    Definition {
         name: "max.decompressed.message.bytes",
         kind: Kind::Int,
         default: "2147483639",

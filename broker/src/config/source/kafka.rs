@@ -60,7 +60,6 @@ static FATES: &[(&str, Fate)] = &[
     ("delete.topic.enable", Only("true", "topics can always be deleted")),
     ("early.start.listeners", Tuning),
     ("eligible.leader.replicas.enable", Tuning),
-    ("errors.deadletterqueue.", Tuning),
     ("fetch.purgatory.", Tuning),
     ("follower.fetch.last.tiered.offset.enable", Tuning),
     ("follower.replication.throttled.rate", Tuning),
@@ -71,7 +70,7 @@ static FATES: &[(&str, Fate)] = &[
     ("group.coordinator.", Tuning),
     (
         "group.coordinator.rebalance.protocols",
-        With(&["classic", "consumer"], "groups of both protocols, classic and consumer, are always served"),
+        With(&["classic", "consumer"], "groups of all protocols are always served"),
     ),
     ("group.share.", Tuning),
     ("group.streams.", Tuning),

@@ -6,9 +6,8 @@
 
 use super::{Event, Kind};
 use crate::broker::Broker;
-use crate::coordinator::append::{Begun, ready};
+use crate::coordinator::append::append_checked;
 use crate::coordinator::until;
-use crate::error_of::of_log;
 use crate::limits;
 use bytes::Bytes;
 use metadata::Image;
@@ -21,9 +20,6 @@ use protocol::primitive::Records;
 use protocol::records::batch::wrap_sequence;
 use protocol::records::validate::{Depth, validate};
 use protocol::records::{BatchBuilder, Codec, Limits, NewRecord};
-use rules::error_of::of_refuse;
-use rules::partition::Ack;
-use rules::partition::producer::Origin;
 use rules::security::audit::{TOPIC, place};
 use std::time::Duration;
 
@@ -213,13 +209,5 @@ async fn append(broker: &Broker, p: &PartitionProduceData) -> Result<(), ErrorCo
     let replica = topic.led(p.index)?;
     let batch = p.records.as_ref().map(Records::bytes).unwrap_or_default();
     let header = validate(&batch, &LIMITS).map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
-    ready(replica).await;
-    let now = broker.clock.now();
-    let begun = Begun::new(|token| replica.produce(now, &batch, &header, Origin::CLIENT, true, || token));
-    match begun.map_err(|e| of_log(&e))?.ack().await {
-        Ack::Stored { .. } => Ok(()),
-        Ack::Refused(why) => Err(of_refuse(&why)),
-        Ack::Lost => Err(ErrorCode::KAFKA_STORAGE_ERROR),
-        Ack::Moved => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
-    }
+    append_checked(broker, replica, &batch, &header).await
 }

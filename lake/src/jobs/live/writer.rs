@@ -20,7 +20,7 @@ use crate::table::shaper::TableColumns;
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use lipno_broker::broker::Broker;
-use lipno_broker::handler::k02_list_offsets::latest;
+use lipno_broker::fetch::seek::latest;
 use lipno_broker::limits::LAST_ROWS_MS_MAX;
 use lipno_broker::peer::ask::{AskError, PeerAnswer, SOON, plain};
 use lipno_broker::replicas::{Replica, chunk_at};

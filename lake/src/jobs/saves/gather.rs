@@ -10,7 +10,7 @@ use crate::table::saves::format::{GroupOffset, GroupOffsetsPart};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use lipno_broker::broker::Broker;
-use lipno_broker::handler::k02_list_offsets::latest;
+use lipno_broker::fetch::seek::latest;
 use lipno_broker::peer::ask::{self, AskError, PeerAnswer, SOON, plain};
 use lipno_broker::replicas::chunk_at;
 use lipno_broker::topics::{OFFSETS_TOPIC, is_internal};

@@ -9,7 +9,7 @@
 use protocol::Uuid;
 use std::collections::BTreeMap;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Parts(BTreeMap<Uuid, Vec<i32>>);
 
 impl Parts {

@@ -9,6 +9,7 @@
 use super::assign::{Wanted, assign};
 use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Resolved};
 use crate::clock::Now;
+use crate::groups::share::{ShareConfig, ShareSettings};
 use crate::pattern::Pattern;
 use metadata::{Image, Resource};
 use protocol::Uuid;
@@ -34,7 +35,7 @@ impl Topics {
         Arc::ptr_eq(&self.0, image)
     }
 
-    fn version(&self) -> u64 {
+    pub fn version(&self) -> u64 {
         self.0.version
     }
 
@@ -54,6 +55,10 @@ impl Topics {
 
     fn names(&self) -> impl Iterator<Item = &String> {
         self.0.names.iter().filter(|(_, id)| !self.0.closed.contains_key(id)).map(|(name, _)| name)
+    }
+
+    pub fn share_config(&self, group: &str, defaults: ShareConfig) -> ShareConfig {
+        ShareSettings::of(&self.0, group, defaults).config
     }
 
     /// A config of the group; `None` if it was never set.

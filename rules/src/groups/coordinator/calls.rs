@@ -2,9 +2,11 @@
 //!
 //! Plain values, made and consumed by the coordinator's task and by the simulator.
 
+use super::journal_calls::{Answer, Call};
 use super::txn::EndedTxn;
-use crate::groups::consumer::{Change, ConsumerGroupView, HeartbeatAnswer, HeartbeatRequest};
+use crate::groups::consumer::{Change, ConsumerGroupView, HeartbeatAnswer, HeartbeatRequest, Refused};
 use crate::groups::in_flight::Key;
+use crate::groups::journal::Record;
 use crate::groups::{CommittedOffset, JoinAnswer, JoinRequest, MemberSize, MemberView, Persist, SyncAnswer};
 use crate::page::Page;
 use bytes::Bytes;
@@ -55,7 +57,7 @@ impl CommitRequest {
 pub struct GroupView {
     pub group: String,
     pub state: &'static str,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
     pub protocol_type: String,
     pub protocol: String,
@@ -84,6 +86,11 @@ pub enum Request {
     },
     DescribeConsumer {
         group: String,
+    },
+    /// For a share group or a streams group.
+    Journaled {
+        group: String,
+        call: Box<Call>,
     },
     /// Answered with one code for each key.
     DeleteOffsets {
@@ -139,6 +146,7 @@ pub enum Reply {
     /// An error has a message for the client.
     Heartbeat(Result<HeartbeatAnswer, (ErrorCode, String)>),
     Consumer(Option<Box<ConsumerGroupView>>),
+    Journaled(Box<Result<Answer, Refused>>),
     /// One code for each offset, or one for all.
     Deleted(Result<Vec<ErrorCode>, ErrorCode>),
     Code(ErrorCode),
@@ -159,6 +167,9 @@ impl Reply {
             Reply::Join(answer) => answer.error,
             Reply::Sync(answer) => answer.error,
             Reply::Heartbeat(Err((code, _))) | Reply::Code(code) => *code,
+            Reply::Journaled(answer) => {
+                answer.as_ref().as_ref().err().map_or(ErrorCode::NONE, |refused| refused.code)
+            }
             _ => ErrorCode::NONE,
         };
         matches!(code, ErrorCode::GROUP_MAX_SIZE_REACHED | ErrorCode::INVALID_COMMIT_OFFSET_SIZE)
@@ -236,6 +247,11 @@ pub enum Entry {
     Consumer {
         group: String,
         change: Change,
+    },
+    /// Of a share group or a streams group.
+    Journaled {
+        group: String,
+        record: Record,
     },
     /// A key of another kind (a newer group type): not ours to touch.
     Other,

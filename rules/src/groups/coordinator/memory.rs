@@ -41,10 +41,13 @@ impl<T> Coordinator<T> {
 
     pub(super) fn count_bytes(&mut self, name: &str) {
         let (classic, modern) = (self.groups.get(name), self.modern.get(name));
-        let members = classic.map_or(0, |g| g.bytes()) + modern.map_or(0, |m| m.group.bytes());
+        let journaled = self.journaled.get(name).map(|group| group.bytes);
+        let members =
+            classic.map_or(0, |g| g.bytes()) + modern.map_or(0, |m| m.group.bytes()) + journaled.unwrap_or(0);
         let kept =
             classic.map_or(0, |g| g.offsets.topics() * TOPIC_BYTES + g.protocol_type().map_or(0, str::len));
-        let is_there = classic.is_some() || modern.is_some() || self.pending.has_group(name);
+        let is_there =
+            classic.is_some() || modern.is_some() || journaled.is_some() || self.pending.has_group(name);
         let all = members + kept + self.offset_bytes(name) + GROUP_BYTES + NAMES * name.len();
         let (name, before) =
             self.held.remove_entry(name).unwrap_or_else(|| (name.to_string(), Held::default()));
@@ -100,10 +103,17 @@ impl<T> Coordinator<T> {
             Request::Describe { group } | Request::DescribeConsumer { group } => {
                 2 * self.held.get(group).map_or(0, |held| held.members)
             }
+            Request::Journaled { group, call } if call.lists() => {
+                2 * self.held.get(group).map_or(0, |held| held.members)
+            }
             Request::List { after } => {
                 let span = self.span(after.as_deref());
                 let classic = span.of(&self.groups).map(|(name, g)| name.len() + listed_bytes(g));
-                classic.chain(span.of(&self.modern).map(|(name, _)| name.len())).map(|b| b + ITEM_BYTES).sum()
+                let others = span
+                    .of(&self.modern)
+                    .map(|(name, _)| name)
+                    .chain(span.of(&self.journaled).map(|(name, _)| name));
+                classic.chain(others.map(String::len)).map(|b| b + ITEM_BYTES).sum()
             }
             _ => 0,
         }
@@ -111,7 +121,10 @@ impl<T> Coordinator<T> {
 
     /// The range of groups on one page of ListGroups.
     pub(super) fn span<'a>(&'a self, after: Option<&'a str>) -> Span<'a> {
-        Span::after(after).fit(&self.groups, listed_bytes).fit(&self.modern, |_| 0)
+        Span::after(after)
+            .fit(&self.groups, listed_bytes)
+            .fit(&self.modern, |_| 0)
+            .fit(&self.journaled, |_| 0)
     }
 }
 

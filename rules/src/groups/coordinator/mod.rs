@@ -13,6 +13,9 @@ pub mod calls;
 mod consumer;
 mod consumer_records;
 mod copied;
+pub mod journal_calls;
+pub mod journal_records;
+mod journaled;
 mod memory;
 pub mod records;
 mod removal;
@@ -32,6 +35,7 @@ pub use calls::{
     CommitItem, CommitRequest, Effect, Entry, GroupView, OffsetList, Reply, Request, SyncRequest,
 };
 use consumer::Modern;
+use journaled::Journaled;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub use txn::{EndedTxn, Loaded};
@@ -58,6 +62,7 @@ enum After<T> {
     },
     /// Of a group of the consumer protocol.
     Consumer,
+    Journaled,
 }
 
 #[derive(Debug)]
@@ -75,6 +80,8 @@ pub struct Coordinator<T> {
     groups: BTreeMap<String, Group<T>>,
     /// Groups of the consumer protocol.
     modern: BTreeMap<String, Modern<T>>,
+    /// Share groups and streams groups.
+    journaled: BTreeMap<String, Journaled<T>>,
     topics: Topics,
     /// Deadline of each group, ordered.
     timers: BTreeSet<(i64, String)>,
@@ -109,6 +116,7 @@ impl<T> Coordinator<T> {
             config,
             groups: BTreeMap::new(),
             modern: BTreeMap::new(),
+            journaled: BTreeMap::new(),
             topics: Topics::default(),
             timers: BTreeSet::new(),
             timer_of: BTreeMap::new(),
@@ -140,7 +148,7 @@ impl<T> Coordinator<T> {
         self.lost.insert(partition);
         self.lose_txns(partition, out);
         let all = self.groups.keys().chain(self.appends.keys()).chain(self.modern.keys());
-        let all = all.chain(self.pending.groups());
+        let all = all.chain(self.pending.groups()).chain(self.journaled.keys());
         let names: BTreeSet<String> =
             all.filter(|g| partition_of(g, self.partitions) == partition).cloned().collect();
         for name in names {
@@ -151,12 +159,13 @@ impl<T> Coordinator<T> {
             }
             let waiting = self.modern.remove(&name).into_iter().flat_map(Modern::into_tokens);
             out.extend(waiting.map(|t| Effect::Reply(t, Reply::Unavailable)));
+            self.journaled.remove(&name).into_iter().for_each(|group| group.abandon(out));
             for a in self.appends.remove(&name).unwrap_or_default() {
                 self.group_of.remove(&a.number);
                 let reply = match a.after {
                     After::Commit { reply, .. } | After::TxnCommit { reply, .. } => Some(reply),
                     After::Forget { reply, .. } => reply.map(|(t, _)| t),
-                    After::Group { .. } | After::Consumer => None,
+                    After::Group { .. } | After::Consumer | After::Journaled => None,
                 };
                 out.extend(reply.map(|t| Effect::Reply(t, Reply::Unavailable)));
             }
@@ -196,7 +205,8 @@ impl<T> Coordinator<T> {
         }
         let classic = self.groups.get(group).and_then(|g| g.next_deadline());
         let modern = self.modern.get(group).filter(|m| !m.is_busy).and_then(|m| m.group.next_deadline());
-        if let Some(d) = classic.into_iter().chain(modern).min() {
+        let journaled = self.journaled.get(group).and_then(Journaled::next_deadline);
+        if let Some(d) = classic.into_iter().chain(modern).chain(journaled).min() {
             self.timers.insert((d, group.to_string()));
             self.timer_of.insert(group.to_string(), d);
         }
@@ -343,6 +353,7 @@ impl<T> Coordinator<T> {
                 }));
             }
             After::Consumer => self.modern_stored(now, group, result.map(|_| ()), out),
+            After::Journaled => self.journal_stored(now, group, result.is_ok(), out),
         }
     }
 
@@ -353,6 +364,7 @@ impl<T> Coordinator<T> {
     }
 
     pub fn request(&mut self, now: Now, request: Request, token: T, out: &mut Effects<T>) {
+        let Some((request, token)) = self.guard_name(now, request, token, out) else { return };
         if let Some(group) = request.of_consumer_group().filter(|g| self.is_modern(g) && !self.is_lost(g)) {
             let group = group.to_string();
             return self.modern_request(now, &group, request, token, out);
@@ -370,6 +382,7 @@ impl<T> Coordinator<T> {
                 return self.consumer_heartbeat(now, &group, request, token, out);
             }
             Request::DescribeConsumer { .. } => Reply::Consumer(None),
+            Request::Journaled { group, call } => return self.call(now, &group, *call, token, out),
             Request::DeleteOffsets { group, keys } => return self.delete_offsets(&group, keys, token, out),
             Request::Join { group, request } => return self.join(now, &group, *request, token, out),
             Request::Sync { group, request } => return self.sync(now, &group, request, token, out),
@@ -401,23 +414,36 @@ impl<T> Coordinator<T> {
                 vec![ErrorCode::UNKNOWN_MEMBER_ID; members.len()]
             }),
             Request::Offsets { group, member } => {
-                let of_member = member.zip(self.modern.get(&group));
-                let checked = of_member.map_or(Ok(()), |((id, epoch), m)| m.group.check_fetch(&id, epoch));
+                let checked = member.map_or(Ok(()), |(id, epoch)| self.check_fetch(&group, &id, epoch));
                 Reply::Offsets(checked.map(|()| {
                     let list = self.groups.get(&group).map(offset_list).unwrap_or_default();
                     (list, self.unstable(&group))
                 }))
             }
             Request::Describe { group } => {
-                let classic = self.groups.get(&group).filter(|_| !self.is_modern(&group));
+                let classic = self.groups.get(&group).filter(|_| self.is_classic(&group));
                 Reply::Described(classic.map(|g| view(&group, g)))
             }
             Request::List { after } => Reply::Listed(self.list(after.as_deref())),
             Request::AllOffsets => {
-                Reply::AllOffsets(self.groups.iter().map(|(n, g)| (n.clone(), offset_list(g))).collect())
+                let committed = self.groups.iter().map(|(n, g)| (n.clone(), offset_list(g)));
+                Reply::AllOffsets(committed.chain(self.share_starts()).collect())
             }
         };
         out.push(Effect::Reply(token, reply));
+    }
+
+    /// Otherwise the name's entry in `groups` only keeps offsets.
+    fn is_classic(&self, group: &str) -> bool {
+        !self.is_modern(group) && !self.journaled.contains_key(group)
+    }
+
+    /// Whether a member may read its group's offsets.
+    fn check_fetch(&self, group: &str, member: &str, epoch: i32) -> Result<(), ErrorCode> {
+        match self.journaled.get(group).and_then(Journaled::streams) {
+            Some(streams) => streams.check_fetch(member, epoch),
+            None => self.modern.get(group).map_or(Ok(()), |m| m.group.check_fetch(member, epoch)),
+        }
     }
 
     fn join(&mut self, now: Now, group: &str, r: JoinRequest, token: T, out: &mut Effects<T>) {
@@ -457,15 +483,18 @@ impl<T> Coordinator<T> {
             return out.push(code(token, ErrorCode::COORDINATOR_NOT_AVAILABLE));
         }
         let modern = self.modern.get(group);
-        if modern.is_none() && !self.groups.contains_key(group) && r.generation >= 0 {
+        let journaled = self.journaled.get(group).map(|journaled| journaled.check_commit(&r, false));
+        if self.is_classic(group) && !self.groups.contains_key(group) && r.generation >= 0 {
             let unknown =
                 if r.knows_epochs { ErrorCode::GROUP_ID_NOT_FOUND } else { ErrorCode::ILLEGAL_GENERATION };
             return out.push(code(token, unknown));
         }
-        let checked = match modern {
+        let checked = match (modern, journaled) {
+            (_, Some(Err(ErrorCode::GROUP_ID_NOT_FOUND))) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             _ if r.is_copied() => self.keep_replaceable(now, group, &mut r.items),
-            Some(m) => m.check_commit(&self.topics, &r, false),
-            None => {
+            (_, Some(checked)) => checked,
+            (Some(m), _) => m.check_commit(&self.topics, &r, false),
+            (None, None) => {
                 let g = self.group_mut(group, now);
                 g.check_commit(now, &r.member_id, r.instance_id.as_deref(), r.generation)
             }
@@ -496,12 +525,13 @@ impl<T> Coordinator<T> {
                 self.feed(now, &name, out, |g, actions| g.tick(now, actions));
             }
             self.tick_modern(now, &name, out);
+            self.tick_journaled(now, &name, out);
         }
     }
 
     fn list(&self, after: Option<&str>) -> Page<GroupView> {
         let span = self.span(after);
-        let classic = span.of(&self.groups).filter(|(name, _)| !self.is_modern(name));
+        let classic = span.of(&self.groups).filter(|(name, _)| self.is_classic(name));
         let modern = span.of(&self.modern).map(|(name, m)| GroupView {
             group: name.clone(),
             state: m.group.state().name(),
@@ -510,7 +540,8 @@ impl<T> Coordinator<T> {
             protocol: String::new(),
             members: Vec::new(),
         });
-        span.page(classic.map(|(n, g)| facts(n, g)).chain(modern).collect())
+        let journaled = span.of(&self.journaled).filter_map(|(name, group)| group.listed(name));
+        span.page(classic.map(|(n, g)| facts(n, g)).chain(modern).chain(journaled).collect())
     }
 }
 

@@ -1,10 +1,11 @@
 //! Records of `__consumer_offsets` in Kafka's formats: key and value start with an int16 version.
 //!
 //! Written: offset commits (key 1, value 3, or 1 with an expiry) and group metadata (key 2, value 3), which every
-//! Kafka tool of the last years reads; records of groups of the consumer protocol (`consumer_records`). Read: all versions of these; other
+//! Kafka tool of the last years reads; records of groups of the consumer protocol (`consumer_records`) and of share and streams groups
+//! (`journal_records`). Read: all versions of these; other
 //! keys are left alone.
 
-use super::consumer_records;
+use super::{consumer_records, journal_records};
 use crate::groups::classic::PersistedMember;
 use crate::groups::coordinator::Entry;
 use crate::groups::{CommittedOffset, Persist};
@@ -135,7 +136,10 @@ pub fn parse(key: &Bytes, value: Option<&Bytes>) -> Result<Entry, DecodeError> {
         }
         kind => match consumer_records::parse(kind, &mut r, value)? {
             Some((group, change)) => Ok(Entry::Consumer { group, change }),
-            None => Ok(Entry::Other),
+            None => {
+                let journaled = journal_records::parse(kind, &mut r, value)?;
+                Ok(journaled.map_or(Entry::Other, |(group, record)| Entry::Journaled { group, record }))
+            }
         },
     }
 }
@@ -177,6 +181,7 @@ fn encode(entry: &Entry) -> Option<KeyValue> {
         }
         Entry::Group { group: name, state } => Some(group(name, state.as_ref())),
         Entry::Consumer { group, change } => Some(consumer_records::record(group, change)),
+        Entry::Journaled { group, record } => Some(journal_records::record(group, record)),
         Entry::Other => None,
     }
 }

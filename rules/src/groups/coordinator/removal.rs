@@ -6,10 +6,12 @@
 //!
 //! Part of the group coordinator.
 
+use super::journaled::Journaled;
 use super::{After, Coordinator, Effect, Effects, Entry, Reply, code};
 use crate::clock::Now;
 use crate::groups::consumer::embedded;
 use crate::groups::in_flight::Key;
+use crate::groups::streams::StreamsGroup;
 use crate::groups::{Group, GroupState};
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
@@ -28,6 +30,11 @@ impl<T> Coordinator<T> {
             return out.push(code(token, ErrorCode::NON_EMPTY_GROUP));
         }
         self.dissolve(now, group, out);
+        self.forget_whole(group, token, out);
+    }
+
+    /// Removes a group's offsets and its classic record.
+    pub(super) fn forget_whole(&mut self, group: &str, token: T, out: &mut Effects<T>) {
         let g = self.groups.get(group);
         let gone = g.iter().flat_map(|g| g.offsets.all()).map(|(t, p, _)| (t.to_string(), p)).collect();
         // A commit under way ends before the tombstones do, and goes with the group.
@@ -45,7 +52,8 @@ impl<T> Coordinator<T> {
             return out.push(refuse(token, ErrorCode::COORDINATOR_NOT_AVAILABLE));
         }
         let (g, modern) = (self.groups.get(group), self.modern.get(group));
-        if g.is_none() && modern.is_none() {
+        let streams = self.journaled.get(group).and_then(Journaled::streams);
+        if g.is_none() && modern.is_none() && streams.is_none() {
             return out.push(refuse(token, ErrorCode::GROUP_ID_NOT_FOUND));
         }
         // Without the embedded consumer protocol, the members' topics are unknown.
@@ -57,6 +65,7 @@ impl<T> Coordinator<T> {
         }
         // `None`: the topics are unknown, so all count as in use.
         let read = match modern {
+            _ if streams.is_some() => streams.map(StreamsGroup::inputs),
             Some(m) if m.is_in_between() => None,
             Some(m) => Some(m.group.subscribed()),
             // Without members nothing is read, whatever protocol the group had, if it ever had one.
@@ -104,6 +113,7 @@ impl<T> Coordinator<T> {
 
     /// Removes expired offsets and empty groups; called periodically.
     pub fn expire(&mut self, now: Now, out: &mut Effects<T>) {
+        self.expire_journaled(now, out);
         for name in self.deserted() {
             self.dissolve(now, &name, out);
         }
@@ -113,7 +123,11 @@ impl<T> Coordinator<T> {
             .map(|(name, g)| {
                 // Members keep the offsets of the topics that they read.
                 let modern = self.modern.get(name).filter(|m| !m.is_empty());
+                let streams = self.journaled.get(name).and_then(Journaled::streams);
                 let expired = match modern {
+                    _ if streams.is_some() => {
+                        g.expired_offsets(now, streams.map(StreamsGroup::inputs).as_ref())
+                    }
                     Some(m) if m.is_in_between() => Vec::new(),
                     Some(m) => g.expired_offsets(now, Some(&m.group.subscribed())),
                     None if g.state() == GroupState::Stable => g.expired_offsets(now, subscribed(g).as_ref()),

@@ -4,7 +4,7 @@ use super::{Coordinator, EndedTxn, Entry, Loaded};
 use crate::clock::Now;
 use crate::groups::Group;
 use crate::groups::consumer::Change;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl<T> Coordinator<T> {
     /// Takes the records of one partition, in order: later ones win, tombstones remove, transactions count when they end.
@@ -15,6 +15,7 @@ impl<T> Coordinator<T> {
         // Groups that went back to the classic protocol and have stored no generation since. The partitions of the last member of
         // the consumer protocol have no owner until these groups rebalance.
         let mut returned = BTreeSet::new();
+        let mut journals: BTreeMap<String, BTreeMap<_, _>> = BTreeMap::new();
         for r in records {
             match r {
                 Loaded::Record {
@@ -53,11 +54,22 @@ impl<T> Coordinator<T> {
                     self.replay_modern(&group, change);
                     names.insert(group);
                 }
+                Loaded::Record { entry: Entry::Journaled { group, record }, .. } => {
+                    let values = journals.entry(group).or_default();
+                    match record.value {
+                        Some(value) => values.insert(record.key, value),
+                        None => values.remove(&record.key),
+                    };
+                }
                 Loaded::Record { entry: Entry::Other, .. } => {}
                 Loaded::TxnEnded { at, producer_id, is_commit } => {
                     self.end_txn(now, EndedTxn { partition, producer_id, is_commit, at });
                 }
             }
+        }
+        for (name, values) in journals {
+            self.replay_journaled(now, &name, values);
+            names.insert(name);
         }
         self.resume_modern(now, &names);
         names.iter().for_each(|name| self.settle(name));

@@ -36,6 +36,7 @@ impl<T> Machine<T> for Coordinator<Asker<T>> {
             | Request::Sync { group, .. }
             | Request::Consumer { group, .. }
             | Request::DescribeConsumer { group }
+            | Request::Journaled { group, .. }
             | Request::DeleteOffsets { group, .. }
             | Request::Heartbeat { group, .. }
             | Request::Leave { group, .. }

@@ -60,10 +60,12 @@ impl<T> Coordinator<T> {
         // A consumer that assigns its partitions itself has no generation, but may have an instance id.
         let modern = self.modern.get(group).filter(|_| has_member);
         let is_known = self.groups.contains_key(group) || self.pending.has_group(group);
-        if modern.is_none() && !is_known && r.generation >= 0 {
+        let journaled = self.journaled.get(group);
+        if modern.is_none() && journaled.is_none() && !is_known && r.generation >= 0 {
             return out.push(code(token, ErrorCode::ILLEGAL_GENERATION));
         }
         let checked = match (modern, self.groups.get_mut(group)) {
+            _ if let Some(journaled) = journaled => journaled.check_commit(&r, true),
             (Some(m), _) => m.check_commit(&self.topics, &r, true),
             (None, Some(g)) if has_member => {
                 g.check_txn_commit(now, &r.member_id, r.instance_id.as_deref(), r.generation)

@@ -31,11 +31,11 @@ pub const ACCESS: &str = "/kafka/v1/access";
 const FETCH: i16 = 1;
 const FETCH_VERSION: i16 = 12;
 /// Fetch, ListOffsets, Metadata, OffsetFetch, FindCoordinator, DescribeGroups, ListGroups, DescribeConfigs,
-/// ListPartitionReassignments, DescribeClientQuotas and ConsumerGroupDescribe.
-const READING: &[i16] = &[FETCH, 2, 3, 9, 10, 15, 16, 32, 46, 48, 69];
+/// ListPartitionReassignments, DescribeClientQuotas, the three that describe the newer groups, and DescribeShareGroupOffsets.
+const READING: &[i16] = &[FETCH, 2, 3, 9, 10, 15, 16, 32, 46, 48, 69, 77, 89, 90];
 /// Produce, OffsetCommit, CreateTopics, DeleteTopics, DeleteRecords, InitProducerId, CreatePartitions, DeleteGroups,
-/// IncrementalAlterConfigs, AlterPartitionReassignments, AlterClientQuotas and ConsumerGroupHeartbeat.
-const CHANGING: &[i16] = &[0, 8, 19, 20, 21, 22, 37, 42, 44, 45, 49, 68];
+/// IncrementalAlterConfigs, AlterPartitionReassignments, AlterClientQuotas, ConsumerGroupHeartbeat and AlterShareGroupOffsets.
+const CHANGING: &[i16] = &[0, 8, 19, 20, 21, 22, 37, 42, 44, 45, 49, 68, 91];
 /// A fetch's answer is copied here, and its wait takes one of the port's turns.
 const FETCH_BYTES_MAX: i32 = 4 << 20;
 const FETCH_WAIT_MS_MAX: i32 = 1_000;

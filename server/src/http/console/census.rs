@@ -127,7 +127,7 @@ impl Lag {
 pub struct Group {
     pub name: String,
     pub state: String,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub kind: String,
     /// By topic.
     pub lags: Vec<(String, Lag)>,

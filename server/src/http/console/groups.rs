@@ -1,4 +1,4 @@
-//! Shows and deletes consumer groups.
+//! Shows and deletes groups of all types. A share group's offset is its oldest record that is not finished.
 //!
 //! Invariants:
 //! - A group's lag counts only the topics that the caller may describe.
@@ -9,8 +9,10 @@ use super::history::Key;
 use super::request::{Answer, Failure, Params, missing};
 use super::{Console, kafka, questions, topics, watch};
 use crate::http::auth::rights::Caller;
+use crate::http::inside;
 use axum::extract::State;
 use axum::{Extension, Json};
+use client::Client;
 use lipno_broker::security::{Kind, Op};
 use protocol::ids::BrokerId;
 use protocol::message::k09_offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
@@ -113,8 +115,24 @@ pub fn coordinator(caller: &Caller, group: &str) -> Result<BrokerId, Failure> {
     Ok(found.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?.1)
 }
 
+/// A client for requests about share and streams groups; `None` while there can be none, because an older broker would hang up.
+fn newer_client(caller: &Caller) -> Option<Client<'static>> {
+    (caller.broker.metadata.image().level >= metadata::GROUPS_LEVEL).then(|| inside::client(caller.clone()))
+}
+
+/// A client for the group, if it is a share group.
+pub async fn share_client(caller: &Caller, group: &str) -> Result<Option<Client<'static>>, Failure> {
+    let Some(client) = newer_client(caller) else { return Ok(None) };
+    Ok(client.share_group(group).await?.map(|_| client))
+}
+
 /// A group's committed offsets, in the topics that the caller may describe.
 pub async fn committed(caller: &Caller, group: &str) -> Result<BTreeMap<(String, i32), i64>, Failure> {
+    if let Some(client) = share_client(caller, group).await? {
+        let starts = client.share_starts(group).await?.into_iter();
+        return Ok(starts.map(|(place, start)| ((place.topic, place.partition), start)).collect());
+    }
+
     let request = OffsetFetchRequest { group_id: Str::from(group), topics: None, ..Default::default() };
     let answer: OffsetFetchResponse =
         kafka::call(caller, coordinator(caller, group)?, kafka::OFFSET_FETCH, request).await?;
@@ -129,6 +147,20 @@ struct Member {
     client_id: Str,
     host: Str,
     assigned: Vec<(String, Vec<i32>)>,
+}
+
+/// Like `describe`, for a share group or a streams group.
+async fn describe_newer(caller: &Caller, name: &str) -> Result<(Str, Str, Vec<Member>), Failure> {
+    let client = newer_client(caller).ok_or_else(|| missing("group", name))?;
+    let group = client.share_or_streams_group(name).await?.ok_or_else(|| missing("group", name))?;
+
+    let members = group.members.into_iter().map(|member| Member {
+        id: member.id.into(),
+        client_id: member.client_id.into(),
+        host: member.host.into(),
+        assigned: member.partitions.into_iter().map(|place| (place.topic, vec![place.partition])).collect(),
+    });
+    Ok((group.state.into(), Str::default(), members.collect()))
 }
 
 /// A group's state, its assignor, and its members.
@@ -156,11 +188,9 @@ async fn describe(caller: &Caller, group: &str) -> Result<(Str, Str, Vec<Member>
     }
     let request = DescribeGroupsRequest { groups: ids, include_authorized_operations: false };
     let answer: DescribeGroupsResponse = kafka::call(caller, at, kafka::DESCRIBE_GROUPS, request).await?;
-    let g = answer
-        .groups
-        .into_iter()
-        .find(|g| !is_classic(g.error_code))
-        .ok_or_else(|| missing("group", group))?;
+    let Some(g) = answer.groups.into_iter().find(|g| !is_classic(g.error_code)) else {
+        return describe_newer(caller, group).await;
+    };
     kafka::checked(g.error_code, g.error_message.as_ref())?;
     // Other kinds of groups, such as Connect's, have assignments of their own.
     let is_consumer = g.protocol_type == "consumer";

@@ -84,6 +84,13 @@ pub async fn apply(
             return Err(Failure(StatusCode::CONFLICT, why));
         }
     }
+    if let Some(client) = groups::share_client(&caller, group).await? {
+        let starts =
+            offsets.iter().map(|(partition, start)| (client::TopicPartition::new(&name, *partition), *start));
+        client.set_share_starts(group, &starts.collect()).await?;
+        return Ok(Json(json!({ "offsets": offsets })));
+    }
+
     let partitions = offsets.iter().map(|(partition, offset)| OffsetCommitRequestPartition {
         partition_index: *partition,
         committed_offset: *offset,
