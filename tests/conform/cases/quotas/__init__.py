@@ -1,0 +1,1 @@
+"""Quotas: how they are set, and that they hold."""
