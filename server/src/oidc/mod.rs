@@ -23,6 +23,10 @@ use std::time::Duration;
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Short, because logins wait for it.
 const TIMEOUT: Duration = Duration::from_secs(4);
+/// Kubernetes serves its keys only to those who accept the second.
+const MEDIA_TYPES: &str = "application/json, application/jwk-set+json";
+/// Firewalls refuse requests without one.
+const USER_AGENT: &str = concat!("lipno/", env!("CARGO_PKG_VERSION"));
 
 /// Connections to an identity provider.
 #[derive(Clone)]
@@ -68,6 +72,7 @@ impl Web {
             reqwest::Client::builder()
                 .use_preconfigured_tls(tls.clone())
                 .redirect(Policy::none())
+                .user_agent(USER_AGENT)
                 .timeout(TIMEOUT)
         };
         let direct = builder().no_proxy().build().map_err(|e| told(&e))?;
@@ -82,7 +87,7 @@ impl Web {
     async fn send(request: RequestBuilder, url: &Url) -> Result<Reply, String> {
         let failed =
             |e: reqwest::Error| format!("{} does not answer: {}", shown(url), told(&e.without_url()));
-        let mut answer = request.header("accept", "application/json").send().await.map_err(failed)?;
+        let mut answer = request.header("accept", MEDIA_TYPES).send().await.map_err(failed)?;
 
         let mut body = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(failed)? {
