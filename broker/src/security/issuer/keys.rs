@@ -6,6 +6,8 @@
 //!
 //! `jsonwebtoken` reads keys and tokens. `ring`, which TLS has anyway, does the arithmetic.
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
@@ -88,6 +90,15 @@ struct Key {
     key: DecodingKey,
 }
 
+/// Issuers in Java may write a coordinate without its leading zeros, or with one more for its sign.
+fn to_width(coordinate: &mut String, width: usize) -> Option<()> {
+    let written = BASE64.decode(coordinate.as_bytes()).ok()?;
+    let digits = Vec::from_iter(written.into_iter().skip_while(|byte| *byte == 0));
+    let zeros = vec![0; width.checked_sub(digits.len())?];
+    *coordinate = BASE64.encode([zeros, digits].concat());
+    Some(())
+}
+
 impl Key {
     /// `None` for a key that is for encryption, symmetric, or of an unknown kind.
     fn read(mut entry: Value) -> Option<Key> {
@@ -98,18 +109,22 @@ impl Key {
             }
         }
         let named = entry.get("alg").and_then(Value::as_str).map(str::parse::<Algorithm>).transpose().ok()?;
-        let jwk: Jwk = serde_json::from_value(entry).ok()?;
+        let mut jwk: Jwk = serde_json::from_value(entry).ok()?;
         if jwk.common.public_key_use.as_ref().is_some_and(|purpose| *purpose != PublicKeyUse::Signature) {
             return None;
         }
 
-        let mut algorithms = match &jwk.algorithm {
+        let mut algorithms = match &mut jwk.algorithm {
             AlgorithmParameters::RSA(_) => OF_RSA.to_vec(),
-            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
-                vec![Algorithm::ES256]
-            }
-            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => {
-                vec![Algorithm::ES384]
+            AlgorithmParameters::EllipticCurve(key) => {
+                let (algorithm, width) = match key.curve {
+                    EllipticCurve::P256 => (Algorithm::ES256, 32),
+                    EllipticCurve::P384 => (Algorithm::ES384, 48),
+                    _ => return None,
+                };
+                to_width(&mut key.x, width)?;
+                to_width(&mut key.y, width)?;
+                vec![algorithm]
             }
             AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => {
                 vec![Algorithm::EdDSA]
