@@ -27,6 +27,11 @@ pub struct Identity {
     pub end_ms: i64,
 }
 
+fn time_ms(claims: &Map<String, Value>, name: &str) -> Result<i64, String> {
+    let seconds = claims.get(name).and_then(Value::as_f64);
+    seconds.map(|seconds| (seconds * 1e3) as i64).ok_or_else(|| format!("it has no time in {name}"))
+}
+
 impl ClaimRules {
     fn check_parties(&self, claims: &Map<String, Value>) -> Result<(), String> {
         let issuer = claims.get("iss").and_then(Value::as_str);
@@ -63,21 +68,24 @@ impl ClaimRules {
         Ok(user)
     }
 
-    pub fn check(&self, claims: &Map<String, Value>, wall_ms: i64) -> Result<Identity, String> {
-        let time_ms = |name: &str| {
-            let seconds = claims.get(name).and_then(Value::as_f64);
-            seconds.map(|seconds| (seconds * 1e3) as i64).ok_or_else(|| format!("it has no time in {name}"))
-        };
-        self.check_parties(claims)?;
-        time_ms("iat")?;
+    fn end_ms(&self, claims: &Map<String, Value>) -> Result<i64, String> {
+        Ok(time_ms(claims, "exp")?.saturating_add(self.skew_ms))
+    }
 
-        let end_ms = time_ms("exp")?.saturating_add(self.skew_ms);
-        if end_ms <= wall_ms {
+    pub fn has_expired(&self, claims: &Map<String, Value>, wall_ms: i64) -> bool {
+        self.end_ms(claims).is_ok_and(|end_ms| end_ms <= wall_ms)
+    }
+
+    pub fn check(&self, claims: &Map<String, Value>, wall_ms: i64) -> Result<Identity, String> {
+        self.check_parties(claims)?;
+        time_ms(claims, "iat")?;
+
+        if self.has_expired(claims, wall_ms) {
             return Err("it has expired".into());
         }
-        if claims.contains_key("nbf") && time_ms("nbf")?.saturating_sub(self.skew_ms) > wall_ms {
+        if claims.contains_key("nbf") && time_ms(claims, "nbf")?.saturating_sub(self.skew_ms) > wall_ms {
             return Err("it is not valid yet: compare the clocks".into());
         }
-        Ok(Identity { user: self.user(claims)?, end_ms })
+        Ok(Identity { user: self.user(claims)?, end_ms: self.end_ms(claims)? })
     }
 }

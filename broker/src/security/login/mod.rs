@@ -276,7 +276,7 @@ impl Login {
             Ok(identity) => Some(identity),
             Err(fault) => {
                 let why = self.report_failure(broker, "", &fault.to_string());
-                if fault == TokenFault::NoKeys {
+                if matches!(fault, TokenFault::NoKeys | TokenFault::NoRenewal) {
                     return self.end(broker, "", Answer::default(), why);
                 }
                 self.token_fault = Some(fault);
@@ -310,7 +310,7 @@ impl Login {
                 let broker = broker.clone();
                 let token = token.to_string();
                 Pending::Verify(Box::pin(async move {
-                    broker.issuer.get().ok_or(TokenFault::NoKeys)?.verify(&token).await
+                    broker.issuer.get().ok_or(TokenFault::NoKeys)?.verify_for_sasl(&token).await
                 }))
             }
             Step::Open { answer, user, session_ms, is_first } => {
