@@ -2,6 +2,7 @@
 //!
 //! Invariant: a login by SCRAM counts only if the server has proved that it knows the password, too.
 
+use crate::ClientError;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::future::BoxFuture;
@@ -42,7 +43,8 @@ pub struct Login {
 
 /// Gives OAUTHBEARER a token for each new connection.
 pub trait Tokens: Send + Sync {
-    fn token(&self) -> BoxFuture<'_, Result<String, String>>;
+    /// After the error `NoAnswer` it is asked again.
+    fn token(&self) -> BoxFuture<'_, Result<String, ClientError>>;
 }
 
 #[derive(Clone)]

@@ -127,13 +127,17 @@ impl Connection {
     }
 
     async fn show_token(&mut self, tokens: &dyn Tokens) -> Result<SaslAuthenticateResponse, ClientError> {
-        let token = tokens.token().await.map_err(ClientError::refused)?;
+        let token = tokens.token().await?;
         self.choose("OAUTHBEARER").await?;
 
         // RFC 7628: a server that refuses the token says why in a challenge.
         let answer = self.authenticate(format!("n,,\x01auth=Bearer {token}\x01\x01")).await?;
         if answer.auth_bytes.is_empty() {
             return Ok(answer);
+        }
+        // Once that is acknowledged, its error may say more.
+        if let Err(error @ ClientError::Code { .. }) = self.authenticate("\x01".into()).await {
+            return Err(error);
         }
         let message = format!("the token is refused: {:.300}", String::from_utf8_lossy(&answer.auth_bytes));
         Err(ClientError::Code { code: ErrorCode::SASL_AUTHENTICATION_FAILED, message })

@@ -3,7 +3,7 @@
 use super::client::{password, read};
 use crate::oidc::Web;
 use crate::oidc::credentials::{ClientCredentials, IssuedTokens};
-use client::Tokens;
+use client::{ClientError, Tokens};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use lipno_broker::config::Secret;
@@ -38,12 +38,13 @@ enum SavedToken {
 }
 
 impl Tokens for SavedToken {
-    fn token(&self) -> BoxFuture<'_, Result<String, String>> {
+    fn token(&self) -> BoxFuture<'_, Result<String, ClientError>> {
         let token = match self {
             SavedToken::File(path) => password("--token-file", path),
             SavedToken::Text(token) => Ok(token.clone()),
         };
-        std::future::ready(token.map(|token| token.reveal_text().unwrap_or_default().trim().into())).boxed()
+        let text = token.map(|token| token.reveal_text().unwrap_or_default().trim().into());
+        std::future::ready(text.map_err(ClientError::refused)).boxed()
     }
 }
 

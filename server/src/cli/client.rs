@@ -353,7 +353,7 @@ impl Client {
         &self,
         request: RequestBuilder,
         pass: Option<&str>,
-    ) -> Result<RequestBuilder, String> {
+    ) -> Result<RequestBuilder, ClientError> {
         Ok(match (&self.proof, pass) {
             (Proof::Token(tokens), _) => request.bearer_auth(tokens.token().await?),
             (Proof::Password(user, password), _) => request.basic_auth(user, password.reveal_text()),
@@ -367,10 +367,7 @@ impl Client {
         let client = self.lasting.get_or_init(|| self.connections(self.url.starts_with("https://"), true));
         let request =
             client.as_ref().map_err(ClientError::refused)?.post(format!("{}{target}", self.url)).body(frame);
-        let request = self
-            .with_login(request, self.pass(&Method::POST, target).as_deref())
-            .await
-            .map_err(ClientError::refused)?;
+        let request = self.with_login(request, self.pass(&Method::POST, target).as_deref()).await?;
         let answer = request.send().await.map_err(|e| ClientError::NoAnswer(told(&e)))?;
 
         match answer.status() {
@@ -398,7 +395,7 @@ impl Client {
             Some(body) => request.header("content-type", "application/json").body(body.to_string()),
             None => request,
         };
-        let request = self.with_login(request, pass).await?;
+        let request = self.with_login(request, pass).await.map_err(|e| e.to_string())?;
         request.send().await.map_err(|e| match told(&e) {
             why if why.contains("UnknownIssuer") => {
                 format!("{why}; --ca-file names the certificates to trust")

@@ -72,7 +72,7 @@ async fn hello(args: &Args) -> Result<Value, String> {
 /// A token as the shell's password, and the user that the broker takes it for.
 async fn token_login(remote: Remote, args: &Args) -> Result<Value, String> {
     let http = remote.client(args).await?;
-    let token = http.tokens().ok_or("no token was asked for")?.token().await?;
+    let token = http.tokens().ok_or("no token was asked for")?.token().await.map_err(|e| e.to_string())?;
     let rights =
         whole(http.send(reqwest::Method::GET, "/sql/v1/rights", &[("topic", String::new())]).await?).await?;
 

@@ -9,7 +9,7 @@ use crate::oidc::{Web, web_url};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use client::source::Source;
-use client::{Address, Login, Mechanism, Sasl, Security, Tokens};
+use client::{Address, ClientError, Login, Mechanism, Sasl, Security, Tokens};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use lake::table::saves::format::{decrypt, encrypt};
@@ -164,8 +164,9 @@ struct MskTokens {
 }
 
 impl Tokens for MskTokens {
-    fn token(&self) -> BoxFuture<'_, Result<String, String>> {
-        self.signer.token(self.clock.now().wall_ms).map(|token| token.map_err(|why| why.to_string())).boxed()
+    fn token(&self) -> BoxFuture<'_, Result<String, ClientError>> {
+        let token = self.signer.token(self.clock.now().wall_ms);
+        token.map(|token| token.map_err(|why| ClientError::refused(why.to_string()))).boxed()
     }
 }
 

@@ -3,8 +3,8 @@
 //! Invariant: a token is replaced after half of its life, and still used until its end while the issuer is down.
 
 use super::Web;
-use super::grant::ClientLogin;
-use client::Tokens;
+use super::grant::{ClientLogin, GrantError};
+use client::{ClientError, Tokens};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -44,7 +44,7 @@ impl IssuedTokens {
         IssuedTokens { credentials, web, held: Mutex::default() }
     }
 
-    async fn ask(&self) -> Result<Held, String> {
+    async fn ask(&self) -> Result<Held, ClientError> {
         let ClientCredentials { token_url, id, secret, scope, audience } = &self.credentials;
         let mut form = vec![("grant_type", "client_credentials")];
         form.extend(scope.as_deref().map(|scope| ("scope", scope)));
@@ -52,14 +52,19 @@ impl IssuedTokens {
 
         let asked = Instant::now();
         let granted = self.web.grant(token_url, ClientLogin { id, secret: Some(secret) }, &form).await;
-        let granted = granted.map_err(|why| format!("no token: {why}"))?;
-        let token =
-            granted.token("access_token").ok_or("no token: the issuer's answer has no access_token")?;
+        let granted = granted.map_err(|error| match error {
+            GrantError::Refused(why) => ClientError::refused(format!("no token: {why}")),
+            GrantError::Unavailable(why) => ClientError::NoAnswer(format!("no token: {why}")),
+        })?;
+
+        let token = granted
+            .token("access_token")
+            .ok_or_else(|| ClientError::refused("no token: the issuer's answer has no access_token"))?;
         let seconds = granted.lifetime_seconds().unwrap_or(USUAL_SECONDS).min(SECONDS_MAX);
         Ok(Held { token: token.into(), asked, lifetime: Duration::from_secs(seconds) })
     }
 
-    async fn current(&self) -> Result<String, String> {
+    async fn current(&self) -> Result<String, ClientError> {
         let mut held = self.held.lock().await;
         if let Some(old) = held.as_ref().filter(|old| old.asked.elapsed() < old.lifetime / 2) {
             return Ok(old.token.clone());
@@ -77,7 +82,7 @@ impl IssuedTokens {
 }
 
 impl Tokens for IssuedTokens {
-    fn token(&self) -> BoxFuture<'_, Result<String, String>> {
+    fn token(&self) -> BoxFuture<'_, Result<String, ClientError>> {
         self.current().boxed()
     }
 }
