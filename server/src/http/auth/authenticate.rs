@@ -40,6 +40,7 @@ pub const LISTENER: &str = "HTTP";
 pub(super) const OWNER: &str = "Owner:cluster.secret";
 const NO_LOGIN: &str = "this port needs a login (http.login.required): a user and password by Basic, a token of \
                         /v1/oauth/tokens, or a client certificate";
+const NO_JWT: &str = "the bearer token is no JWT with a signature";
 
 pub struct Authenticator {
     pub broker: Arc<Broker>,
@@ -233,9 +234,11 @@ impl Authenticator {
         let ticket = Token::of_ticket(target, &[], now_ms).map(|unsigned| {
             self.with_either_key(|key| Token::of_ticket(target, key, now_ms).unwrap_or(unsigned.clone()))
         });
+        // A proxy's token, which may be for the proxy alone, does not spoil a login to the console.
+        let of_issuer = bearer("").filter(|_| self.cookie(head).is_none()).unwrap_or_default();
         let (token, how) = if let Some(text) = bearer(tokens::TOKEN) {
             (self.token(connection, text)?, "token")
-        } else if let Some(token) = self.issued(connection, bearer("").unwrap_or_default()).await? {
+        } else if let Some(token) = self.issued(connection, of_issuer).await? {
             (token, "OAUTHBEARER")
         } else if let Some((user, password)) = basic(&head.headers)? {
             (self.password_or_token(connection, user, &[password]).await?, "Basic")
@@ -273,7 +276,10 @@ impl Authenticator {
         let (who, how, token) = match login {
             Some(Login { who, how, token }) => (who, Some(how), token),
             None if self.broker.config.security.http_login_required => {
-                return Err(Refusal::Stranger(NO_LOGIN.into()));
+                let is_opaque =
+                    self.broker.issuer.get().is_some() && given(&head.headers, "Bearer").is_some();
+                let why = if is_opaque { format!("{NO_JWT}, and {NO_LOGIN}") } else { NO_LOGIN.into() };
+                return Err(Refusal::Stranger(why));
             }
             None => (Who::anonymous(connection.from, LISTENER), None, None),
         };
