@@ -8,8 +8,11 @@ const WANTED = "lipno-wanted-page";
 /** Why the last sign-on has failed, for the login page. */
 export const signOn = { failure: "" };
 
+/** The page that a failed sign-on was for, where the next one leads. */
+let stillWanted = "";
+
 export async function beginSignOn() {
-  sessionStorage.setItem(WANTED, location.hash.startsWith("#/login") ? "" : location.hash);
+  sessionStorage.setItem(WANTED, location.hash.startsWith("#/login") ? stillWanted : location.hash);
   const { url } = await send("POST", "session", {}, { redirect_uri: location.origin + location.pathname });
   location.assign(url);
 }
@@ -29,5 +32,6 @@ export async function finishSignOn() {
   } else {
     await send("POST", "session", {}, { code, state }).catch((failure) => (signOn.failure = reason(failure)));
   }
+  if (signOn.failure) stillWanted = wanted;
   history.replaceState(null, "", location.pathname + (signOn.failure ? "#/login" : wanted));
 }
