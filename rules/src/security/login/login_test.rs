@@ -139,3 +139,80 @@ fn a_connection_keeps_its_user_and_its_mechanism() {
     assert_eq!(login.checked("other", Some(2), &users(), 0), Step::Failed(Cause::OtherUser.of("other")));
     assert!(login.route(0, || 0).is_err());
 }
+
+const GREETING: &str = "n,,\x01auth=Bearer a.b.c\x01\x01";
+
+fn of_tokens(session_ms: i64) -> Login {
+    Login::new(vec![Offer { mechanism: Mechanism::Bearer, session_ms }])
+}
+
+fn billing(left_ms: i64) -> Option<Bearer<'static>> {
+    Some(Bearer { user: "sso:billing", name: "billing", left_ms })
+}
+
+/// An exchange at the time 0, up to the verdict on its token.
+fn shown(login: &mut Login, greeting: &str, verdict: Option<Bearer<'_>>) -> Step<'static> {
+    login.handshake("OAUTHBEARER", 1).unwrap();
+    assert_eq!(login.token(greeting.as_bytes(), &users(), "", 0), Step::Verify("a.b.c"));
+    assert_eq!(login.route(3, || 0), Err(Barred::NotLoggedIn));
+    login.verified(verdict, 0)
+}
+
+#[test]
+fn a_session_ends_with_its_token_or_at_the_listeners_limit() {
+    for (offered_ms, left_ms, wanted_ms) in
+        [(0, 500, 500), (300, 500, 300), (900, 500, 500), (0, i64::MAX, SESSION_MS_MAX)]
+    {
+        let mut login = of_tokens(offered_ms);
+        let user = "sso:billing".into();
+        let open = Step::Open { answer: String::new(), user, session_ms: wanted_ms, is_first: true };
+        assert_eq!(shown(&mut login, GREETING, billing(left_ms)), open);
+
+        login.follow(&Users::default());
+        let routes = [wanted_ms, wanted_ms + 1].map(|now| login.route(0, || now));
+        assert_eq!(routes, [Ok(Route::Pass), Err(Barred::Expired)]);
+    }
+}
+
+#[test]
+fn a_token_at_its_end_gives_no_endless_session() {
+    let ends = |left_ms| {
+        let mut login = of_tokens(0);
+        let step = shown(&mut login, GREETING, billing(left_ms));
+        matches!(step, Step::Open { session_ms: 1, .. }) && login.route(0, || 2) == Err(Barred::Expired)
+    };
+    assert_eq!([0, -5].map(ends), [true; 2]);
+
+    wrong::set(Some(wrong::Rule::SessionLengthZero), None);
+    let with_bug = [0, -5].map(ends);
+    wrong::set(None, None);
+    assert_eq!(with_bug, [false; 2]);
+}
+
+#[test]
+fn a_bad_token_ends_even_a_session_that_holds() {
+    for acknowledgement in ["\x01", GREETING] {
+        let mut login = of_tokens(0);
+        shown(&mut login, GREETING, billing(500));
+        assert_eq!(shown(&mut login, GREETING, None), Step::Challenge(bearer::REFUSAL.into()));
+        assert_eq!((0..100).filter(|key| login.route(*key, || 0).is_ok()).collect::<Vec<i16>>(), [36]);
+
+        let step = login.token(acknowledgement.as_bytes(), &users(), "", 0);
+        assert_eq!(step, Step::Failed(Cause::BadToken.of("")));
+        assert!((0..100).all(|key| login.route(key, || 0).is_err()));
+    }
+}
+
+#[test]
+fn a_token_logs_in_only_its_own_user() {
+    let naming = |name: &str| GREETING.replace("n,,", &format!("n,a={name},"));
+    let step = shown(&mut of_tokens(0), &naming("admin"), billing(500));
+    assert_eq!(step, Step::Failed(Cause::ActsForAnother.of("")));
+
+    let mut login = of_tokens(0);
+    assert!(matches!(shown(&mut login, &naming("billing"), billing(500)), Step::Open { is_first: true, .. }));
+    assert!(matches!(shown(&mut login, GREETING, billing(500)), Step::Open { is_first: false, .. }));
+
+    let other = Bearer { user: "other", name: "other", left_ms: 500 };
+    assert_eq!(shown(&mut login, GREETING, Some(other)), Step::Failed(Cause::OtherUser.of("other")));
+}
