@@ -218,6 +218,7 @@ fn java_tools(conform: &Path, full: bool) -> Result<Tools, String> {
         poms.extend([("glue_jars", "glue-serde.xml"), ("oldest_jars", "kafka-2.8.xml")]);
         poms.extend([("mongodb_jars", "debezium-mongodb.xml"), ("maxwell_jars", "maxwell.xml")]);
         poms.extend([("spark_jars", "spark.xml"), ("old_spark_jars", "spark-3.5.xml")]);
+        poms.push(("keycloak_archive", "keycloak.xml"));
         match java_25() {
             Some(java) => {
                 tools.insert("trino_java", java);
@@ -256,6 +257,7 @@ fn install(conform: &Path, full: bool) -> Result<Tools, String> {
     }
     if !lacks("node") {
         tools.extend([("node", node(conform)?), ("browser_tools", browser_tools()?)]);
+        tools.insert("issuer", of_npm("issuer", &conform.join("issuer"), &["issuer.mjs"])?);
     }
     Ok(tools)
 }

@@ -101,7 +101,16 @@ public final class Driver {
     private static void secure(Map<String, Object> p, Map<?, ?> s) {
         p.put("ssl.truststore.type", "PEM");
         p.put("ssl.truststore.location", s.get("ca"));
-        if (s.get("mechanism") instanceof String mechanism) {
+        if (s.get("token_url") instanceof String url) {
+            String prefix = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin";
+            System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls", url);
+            p.put("security.protocol", "SASL_SSL");
+            p.put("sasl.mechanism", "OAUTHBEARER");
+            p.put("sasl.oauthbearer.token.endpoint.url", url);
+            p.put("sasl.login.callback.handler.class", prefix + "CallbackHandler");
+            p.put("sasl.jaas.config", "%sModule required clientId='%s' clientSecret='%s';"
+                .formatted(prefix, s.get("user"), s.get("password")));
+        } else if (s.get("mechanism") instanceof String mechanism) {
             String module = mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
             p.put("security.protocol", "SASL_SSL");
             p.put("sasl.mechanism", mechanism);

@@ -20,12 +20,13 @@ INSTALLED = {
     "spark": "spark_command",
     "trino": "trino_command",
     "python3.11": "old_python",
+    "keycloak": "keycloak_archive",
     "released": "released_broker",
     **{name: name for name in ("go", "node", "prometheus", "minio", "postgres", "mysqld", "old_mysqld", "mongod")},
 }
 ON_PATH = ("kcat", "curl", "cc", "openssl", "promtool", "chromium", "chromedriver")
 PATHS = (
-    *("old_python", "dataframes_python", "dbt_python"),
+    *("old_python", "dataframes_python", "dbt_python", "issuer", "keycloak_archive"),
     *("go", "node", "browser_tools", "prometheus", "minio", "postgres", "mysqld", "old_mysqld", "mongod"),
     *("jdbc_jars", "debezium_jars", "registry_jars", "glue_jars", "mysql_jars", "mongodb_jars", "maxwell_jars"),
 )

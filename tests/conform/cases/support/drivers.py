@@ -17,7 +17,7 @@ Bytes are in base64. The first event is `{"event": "client", "version": ...}`.
 Java's driver also tells the offsets of what it sends and reads.
 
 Every operation takes `security`: the file `ca`, and either a file `certificate` that has the key too, or `mechanism`, `user`
-and `password`.
+and `password`. For OAUTHBEARER, which Java, librdkafka and franz-go have, those are a client's id and secret at `token_url`.
 """
 
 import itertools

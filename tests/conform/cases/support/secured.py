@@ -138,10 +138,10 @@ class Secured:
         for done in admin.create_topics([NewTopic(t, PARTITIONS, len(self.brokers)) for t in topics]).values():
             done.result(60)
 
-    def allow(self, *rights: tuple[str, str, str]) -> None:
-        """Gives alice these: operation, type of resource, name."""
+    def allow(self, *rights: tuple[str, str, str], user: str = "alice") -> None:
+        """Gives the user these: operation, type of resource, name."""
         admin = AdminClient(self.configs())
-        acls = [AclBinding(kind, name, "LITERAL", "User:alice", "*", operation, "ALLOW") for operation, kind, name in rights]
+        acls = [AclBinding(kind, name, "LITERAL", f"User:{user}", "*", operation, "ALLOW") for operation, kind, name in rights]
         for done in admin.create_acls(acls).values():
             done.result(60)
 

@@ -28,6 +28,16 @@ def secured(security: dict[str, str]) -> dict[str, Any]:
     trust = {"ssl.ca.location": security["ca"]}
     if pem := security.get("certificate"):
         return {**trust, "security.protocol": "SSL", "ssl.certificate.location": pem, "ssl.key.location": pem}
+    if url := security.get("token_url"):
+        return {
+            **trust,
+            "security.protocol": "SASL_SSL",
+            "sasl.mechanism": "OAUTHBEARER",
+            "sasl.oauthbearer.method": "oidc",
+            "sasl.oauthbearer.token.endpoint.url": url,
+            "sasl.oauthbearer.client.id": security["user"],
+            "sasl.oauthbearer.client.secret": security["password"],
+        }
     return {
         **trust,
         "security.protocol": "SASL_SSL",

@@ -1,16 +1,41 @@
 package main
 
 import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"lipno/drivers/line"
 )
 
+// The library leaves it to its user to get tokens. This gets one for each login.
+func tokens(s line.Security) sasl.Mechanism {
+	return oauth.Oauth(func(context.Context) (oauth.Auth, error) {
+		form := url.Values{"grant_type": {"client_credentials"}, "client_id": {s.User}, "client_secret": {s.Password}}
+		answer, err := http.PostForm(s.TokenURL, form)
+		if err != nil {
+			return oauth.Auth{}, err
+		}
+		defer answer.Body.Close()
+
+		var granted struct {
+			Token string `json:"access_token"`
+		}
+		err = json.NewDecoder(answer.Body).Decode(&granted)
+		return oauth.Auth{Token: granted.Token}, err
+	})
+}
+
 func mechanisms(s line.Security) kgo.Opt {
 	return kgo.SASL(map[string][]sasl.Mechanism{
+		"OAUTHBEARER":   {tokens(s)},
 		"PLAIN":         {plain.Auth{User: s.User, Pass: s.Password}.AsMechanism()},
 		"SCRAM-SHA-256": {scram.Auth{User: s.User, Pass: s.Password}.AsSha256Mechanism()},
 		"SCRAM-SHA-512": {scram.Auth{User: s.User, Pass: s.Password}.AsSha512Mechanism()},

@@ -10,17 +10,20 @@ import (
 
 // Security says whom a client trusts and how it logs in. Its zero value is plain text.
 type Security struct {
-	TLS                       *tls.Config
-	Mechanism, User, Password string
+	TLS                                 *tls.Config
+	Mechanism, User, Password, TokenURL string
 }
 
 // UnmarshalJSON also reads the files that the argument names.
 func (s *Security) UnmarshalJSON(text []byte) error {
-	var given struct{ CA, Certificate, Mechanism, User, Password string }
+	var given struct {
+		CA, Certificate, Mechanism, User, Password string
+		TokenURL                                   string `json:"token_url"`
+	}
 	if err := json.Unmarshal(text, &given); err != nil {
 		return err
 	}
-	*s = Security{&tls.Config{RootCAs: x509.NewCertPool()}, given.Mechanism, given.User, given.Password}
+	*s = Security{&tls.Config{RootCAs: x509.NewCertPool()}, given.Mechanism, given.User, given.Password, given.TokenURL}
 	pem, err := os.ReadFile(given.CA)
 	if err != nil {
 		return err
