@@ -111,6 +111,7 @@ fn unseal<I: DeserializeOwned>(bytes: &[u8]) -> io::Result<Stored<I>> {
         QUIET_NOTICE,
         MIRROR_NOTICE,
         QUOTA_NOTICE,
+        GROUPS_NOTICE,
     ]
     .into_iter()
     .find_map(after);
