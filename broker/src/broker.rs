@@ -57,6 +57,8 @@ pub struct Broker {
     pub txns: Txns,
     pub registry: crate::registry::Registry,
     pub fetch_sessions: Mutex<FetchSessions<Key>>,
+    /// Filled in while this broker is the controller.
+    pub balance: Mutex<crate::balance::BalanceStatus>,
     pub share_groups: crate::share_groups::ShareGroups,
     pub(crate) workers: Workers,
     pub metrics: Metrics,
@@ -122,6 +124,7 @@ impl Broker {
                 limits::FETCH_SESSION_PARTITIONS_MAX,
                 crate::memory::memory_bytes() / limits::FETCH_SESSION_MEMORY_SHARE,
             )),
+            balance: Mutex::default(),
             share_groups: crate::share_groups::ShareGroups::new(&config.group.share),
             workers: Workers::default(),
             metrics: Metrics::new(),

@@ -8,6 +8,7 @@
 //!
 //! The server's `run` starts and stops it all. docs/internals/architecture.md has the picture.
 
+pub mod balance;
 pub mod broker;
 pub mod browse;
 pub mod cleaner;

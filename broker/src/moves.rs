@@ -8,7 +8,7 @@ use crate::topic_admin::{self, Failed};
 use metadata::machine::may_move;
 use metadata::{Command, Duty, Image, Partition, Reassignment, Topic};
 use protocol::ErrorCode;
-use protocol::ids::{BrokerId, TopicPartition};
+use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use rules::cluster::moves::{self, Obstacle};
 
 /// How often a reassignment is proposed, because the cluster ignores it if its partition's ISR or leader changes meanwhile.
@@ -50,6 +50,21 @@ pub async fn reassign(
         });
     }
     Ok(wanted.into_iter().map(|m| m.partition).collect())
+}
+
+/// Notes that an operator has named the brokers of a new topic, so that the balancer spares it.
+pub async fn note_placed(broker: &Broker, topic: TopicId) {
+    let image = broker.metadata.image();
+    let partition = TopicPartition { topic, partition: PartitionIndex(0) };
+    let first = image.partition(partition).filter(|_| image.notes_placements() && image.brokers.len() > 1);
+    let Some(to) = first.map(|first| first.replicas.clone()) else { return };
+
+    // No partition has this epoch, so nothing moves, and an older release can read the command.
+    let moves = vec![Reassignment { partition, partition_epoch: -1, to, elects: false }];
+    if let Err((_, why)) = topic_admin::propose(broker, Command::MoveReplicas { moves, is_given: true }).await
+    {
+        tracing::info!("the balancer may move the replicas of the new topic {}: {why}", topic.0);
+    }
 }
 
 /// The moves that even out replicas and leaders, with the image that they were planned by. Nothing is changed.

@@ -18,7 +18,12 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
     /// Sets the cluster id. Proposed by the node that formats the cluster; later copies change nothing.
-    FormatCluster { cluster_id: String },
+    FormatCluster {
+        cluster_id: String,
+        /// See `Image::balances`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        balances: bool,
+    },
     /// Broker registration in logs of level 0: the broker is live at once and keeps its leader epochs. Refused from level 1 on.
     RegisterBroker { id: BrokerId, broker: Broker },
     /// Registers a starting broker with its addresses, log dirs and a new incarnation. It loses its leaderships but stays in its
@@ -44,7 +49,7 @@ pub enum Command {
     /// Raises the metadata level, if every registered broker supports it.
     RaiseLevel { level: u32 },
     /// Starts reassignments. Each is accepted or ignored separately; the image shows which. If an operator chose them
-    /// (`is_given`), their topics no longer gain replicas automatically.
+    /// (`is_given`), their topics no longer gain replicas automatically, and count as placed unless only their number changes.
     MoveReplicas { moves: Vec<Reassignment>, is_given: bool },
     /// Lets a topic gain replicas once there are enough brokers, because nobody chose its replication factor.
     LetGrow { topic: TopicId },

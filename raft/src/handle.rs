@@ -372,7 +372,7 @@ mod tests {
     async fn a_lone_voter_leads_and_remembers() {
         let dir = tempfile::tempdir().unwrap();
         let m = start(dir.path()).await;
-        m.propose(Command::FormatCluster { cluster_id: "c1".into() }).await.unwrap();
+        m.propose(Command::FormatCluster { cluster_id: "c1".into(), balances: true }).await.unwrap();
         m.propose(Command::RegisterBroker { id: BrokerId(1), broker: Broker::default() }).await.unwrap();
         for _ in 0..30 {
             m.propose(Command::AllocateProducerIds { count: 1000 }).await.unwrap();

@@ -9,8 +9,9 @@ use crate::folder::Folder;
 use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembership, TypeConfig, end_of};
 use metadata::command::Outcome;
 use metadata::image::{
-    ARRANGE_LEVEL, CLOSING_LEVEL, COLD_LEVEL, GROUPS_LEVEL, Image, MIRROR_LEVEL, MOVES_LEVEL, PUBLISH_LEVEL,
-    QUIET_LEVEL, QUOTA_LEVEL, REPAIR_LEVEL, SCHEMAS_LEVEL, SECURITY_LEVEL, STATE_LEVEL, TYPES_LEVEL,
+    ARRANGE_LEVEL, BALANCE_LEVEL, CLOSING_LEVEL, COLD_LEVEL, GROUPS_LEVEL, Image, MIRROR_LEVEL, MOVES_LEVEL,
+    PUBLISH_LEVEL, QUIET_LEVEL, QUOTA_LEVEL, REPAIR_LEVEL, SCHEMAS_LEVEL, SECURITY_LEVEL, STATE_LEVEL,
+    TYPES_LEVEL,
 };
 use metadata::machine;
 use metadata::security::NOTICE;
@@ -45,6 +46,8 @@ const MIRROR_NOTICE: &str = "this folder has mirrors (metadata level 13): use a 
 const QUOTA_NOTICE: &str = "this folder has quotas (metadata level 14): use a newer release of Lipno";
 const GROUPS_NOTICE: &str =
     "this folder has share groups or streams groups (metadata level 15): use a newer release of Lipno";
+const BALANCE_NOTICE: &str =
+    "in this folder balancing was turned on (metadata level 16): use a newer release of Lipno";
 const PUBLISH_NOTICE: &str = "in this folder tables keep lake.publish of their deleted topics (metadata level 6): use a newer release of Lipno";
 
 #[derive(Serialize, Deserialize)]
@@ -68,7 +71,8 @@ fn seal(stored: &Stored) -> io::Result<Vec<u8>> {
     let mut json = Vec::new();
     if stored.image.level >= SECURITY_LEVEL {
         let notice = match stored.image.level {
-            GROUPS_LEVEL.. => GROUPS_NOTICE,
+            BALANCE_LEVEL.. => BALANCE_NOTICE,
+            GROUPS_LEVEL => GROUPS_NOTICE,
             QUOTA_LEVEL => QUOTA_NOTICE,
             MIRROR_LEVEL => MIRROR_NOTICE,
             QUIET_LEVEL => QUIET_NOTICE,

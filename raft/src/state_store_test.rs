@@ -238,6 +238,8 @@ fn full() -> Image {
     Image {
         mirrors: [("m".to_string(), Arc::new(mirror()))].into_iter().collect(),
         quotas: quotas(),
+        balances: true,
+        placed: [(topic.id, ())].into_iter().collect(),
         closed: Default::default(),
         cold: [(topic.id, Arc::new(cold()))].into_iter().collect(),
         saves: Arc::new(saves(topic.id)),

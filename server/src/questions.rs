@@ -1,5 +1,6 @@
 //! Routes each question of another broker to the part of the program that answers it. `run` calls `listen`.
 
+use crate::cluster::balancer;
 use crate::heal;
 use crate::http::console;
 use crate::http::relay::{self, Relayed};
@@ -32,6 +33,10 @@ pub enum Question {
     Imports(import::Command),
     /// The answer is `mirror::status::Reports`.
     Mirrors,
+    /// The answer is a `LoadReport`.
+    Load,
+    /// For the controller; the answer is a `BalanceStatus`.
+    Balance,
 }
 
 /// The parts of the program that answer, beside the broker and the lake.
@@ -108,6 +113,8 @@ async fn answer(
         Question::Mirrors => {
             plain(answerers.mirrors.upgrade().map(|mirrors| mirrors.here()).unwrap_or_default())
         }
+        Question::Load => plain(balancer::report(broker).await?),
+        Question::Balance => plain(balancer::status_here(broker)),
         Question::Http(question) => {
             let served = answerers.relayed.lock().clone();
             relay::answer(broker, served, question).await

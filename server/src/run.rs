@@ -266,6 +266,7 @@ fn background_tasks(
         tokio::spawn(hanging::run(broker.clone(), found)),
         tokio::spawn(crate::heal::run(broker.clone(), lake.cold.clone())),
         tokio::spawn(cluster::mover::run(broker.clone())),
+        tokio::spawn(cluster::balancer::run(broker.clone())),
     ];
     if broker.config.lake.reads_table_always {
         tasks.push(tokio::spawn(lipno_broker::lake::commit_waiters::run(broker.clone())));

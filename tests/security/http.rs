@@ -133,6 +133,7 @@ fn matrix() -> Vec<(String, Vec<(Op, On<'static>)>, u16)> {
         ("GET /metrics".into(), cluster(), 200),
         ("GET /cluster/v1/status".into(), cluster(), 200),
         ("GET /cluster/v1/moves".into(), cluster(), 200),
+        ("GET /cluster/v1/balance".into(), cluster(), 200),
         ("GET /cluster/v1/rebalance".into(), cluster(), 200),
         ("POST /cluster/v1/rebalance".into(), altering(), 200),
         (format!("POST {node}/drain"), altering(), 409),

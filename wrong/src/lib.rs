@@ -330,6 +330,14 @@ pub enum Rule {
     ActiveTaskHasTwoOwners,
     /// A member of a streams group commits for a task that it has lost.
     FencedStreamsMemberCommits,
+    /// The balancer goes on without a broker's report.
+    MissingReportIsEmpty,
+    /// The balancer counts a partition that moves where it comes from.
+    MovesUnderWayUncounted,
+    /// The balancer begins where it ends, and lets no partition rest.
+    BalancerHasNoGap,
+    /// The balancer leaves a partition on fewer racks.
+    BalancerGivesUpRack,
     /// A token's header chooses the algorithm, whatever its key is for.
     TokenChoosesAlgorithm,
     /// A token of any issuer logs in.

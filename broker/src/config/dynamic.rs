@@ -19,6 +19,11 @@ use std::sync::Arc;
 
 /// The dynamic configs that are no topic config's default.
 const OWN: &[&str] = &[
+    "cluster.rebalance",
+    "cluster.rebalance.assigned.enable",
+    "cluster.rebalance.dead.ms",
+    "cluster.rebalance.min.bytes",
+    "cluster.rebalance.patience.ms",
     "log.cleaner.backoff.ms",
     "log.cleaner.dedupe.buffer.size",
     "max.connection.creation.rate",
@@ -142,6 +147,7 @@ pub struct Dynamic {
     pub is_move_rate_set: bool,
     /// Bytes a second that are read from tables for consumers; `i64::MAX`: no limit.
     pub cold_read_rate: i64,
+    pub balance: rules::cluster::balancer::BalanceConfig,
     /// Topic configs whose default was set for this broker, for all, and before the start.
     topic_layers: [TopicDefaults; 3],
 }
@@ -168,6 +174,7 @@ impl From<BrokerConfig> for Dynamic {
             rates: Rates::default(),
             is_move_rate_set: false,
             cold_read_rate: c.lake.read_rate,
+            balance: c.balance,
         }
     }
 }
@@ -233,6 +240,7 @@ impl Live {
             },
             is_move_rate_set: values.contains_key(MOVE_RATE),
             cold_read_rate: r.number(COLD_READ_RATE)?,
+            balance: super::balance::read(&r)?,
             topic_layers: [of(own)?, of(of_all)?, topic_defaults(&self.set)?],
         })
     }

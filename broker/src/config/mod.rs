@@ -10,6 +10,7 @@
 //! - Every topic config has a broker config as its default.
 
 pub mod audit;
+mod balance;
 pub mod broker;
 pub mod catalogs;
 pub mod cluster;

@@ -146,6 +146,9 @@ async fn create(
     head.admit_mutations(p.assignment.len(), KNOWS_QUOTA)?;
     let is_chosen = t.replication_factor != -1 || !t.assignments.is_empty();
     let id = topic_admin::create(broker, &t.name, p.assignment.clone(), p.configs.clone(), is_chosen).await?;
+    if !t.assignments.is_empty() {
+        crate::moves::note_placed(broker, id).await;
+    }
     Ok((id, p))
 }
 

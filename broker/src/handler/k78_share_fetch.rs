@@ -86,7 +86,7 @@ fn appetite(broker: &Broker, head: &Head, q: &ShareFetchRequest) -> Appetite {
         wait_ms: i64::from(q.max_wait_ms).clamp(0, limits::FETCH_WAIT_MS_MAX),
         bytes_min: (q.min_bytes.max(0) as u32).min(bytes_max).into(),
         bytes_max,
-        records_max: q.max_records.into(),
+        records_max: if head.fetch_bytes_max() == Some(0) { 0 } else { q.max_records.into() },
         is_exact: q.share_acquire_mode == RECORD_LIMIT,
     }
 }

@@ -66,6 +66,8 @@ table! {
         "Fetches whose records were not in memory and had to be read from disk";
     CONSUMER_LAG: Gauge "lipno_consumer_lag" ["group" "topic" "partition"]
         "Records between a group's committed offset, or a share group's oldest unfinished record, and the high watermark";
+    BALANCER_MOVES: Counter "lipno_balancer_moves_total" ["goal"]
+        "Moves that this broker has begun as the controller; the goal is racks, dead_broker, full_disk, traffic, bytes or count";
     SHARE_SESSIONS: Gauge "lipno_share_sessions" []
         "Members of share groups that fetch from this broker";
     DEAD_LETTERS: Counter "lipno_dead_letters_total" ["topic"]

@@ -30,8 +30,8 @@ impl Head {
         let is_held = match self.api.key {
             0 => meters.holds(QuotaKey::ProducerByteRate),
             // `fetch_bytes_max` tells a connection of the wait for its first fetch.
-            1 if !peer.is_local => meters.paused_until_ms().is_some(),
-            1 | 78 => meters.holds(QuotaKey::ConsumerByteRate),
+            1 | 78 if !peer.is_local => meters.paused_until_ms().is_some(),
+            1 => meters.holds(QuotaKey::ConsumerByteRate),
             _ => false,
         };
         if !is_held {

@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 /// The highest metadata level (version of the rules in `machine::apply`) that this release supports. Single-broker releases have
 /// 0.
-pub const LEVEL: u32 = GROUPS_LEVEL;
+pub const LEVEL: u32 = BALANCE_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
@@ -65,6 +65,8 @@ pub const MIRROR_LEVEL: u32 = 13;
 pub const QUOTA_LEVEL: u32 = 14;
 /// There can be share groups and streams groups. The first one raises the level to this one.
 pub const GROUPS_LEVEL: u32 = 15;
+/// The image notes which topics an operator has placed. It rises to this when balancing is turned on in an older cluster.
+pub const BALANCE_LEVEL: u32 = 16;
 /// The topic config that says whether a table goes to outer catalogs.
 pub const PUBLISH_CONFIG: &str = "lake.publish";
 /// The default replication factor, if there are enough brokers.
@@ -129,6 +131,13 @@ pub struct Image {
     pub mirrors: Map<String, Arc<Mirror>>,
     #[serde(default, with = "pairs", skip_serializing_if = "Map::is_empty")]
     pub quotas: Map<QuotaEntity, Arc<QuotaValues>>,
+    /// The cluster was made by a release with a balancer, which is therefore on by default. An older release drops this and the
+    /// next, and the balancer is then off.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub balances: bool,
+    /// The topics whose brokers an operator has named. The balancer spares them.
+    #[serde(default, with = "pairs", skip_serializing_if = "Map::is_empty")]
+    pub placed: Map<TopicId, ()>,
     /// Derived from the other fields, so that a new topic need not be compared with every other.
     #[serde(skip)]
     pub sums: Sums,
@@ -377,6 +386,11 @@ impl Image {
     /// Whether the level is reached, or all brokers support it.
     pub fn supports(&self, level: u32) -> bool {
         self.level >= level || crate::machine::brokers::all_know(self, level).is_ok()
+    }
+
+    /// Whether `placed` is kept.
+    pub fn notes_placements(&self) -> bool {
+        self.balances || self.level >= BALANCE_LEVEL
     }
 
     /// An image that was stored, with its sums.

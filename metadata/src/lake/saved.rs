@@ -43,7 +43,7 @@ fn follow<K: Ord + Clone, V>(all: &mut Map<K, Arc<V>>, changed: &Map<K, Arc<V>>,
 
 /// The few values that every save has.
 fn numbers(image: &Image) -> Image {
-    let Image { next_producer_id, version, made, level, recoveries, registry, .. } = *image;
+    let Image { next_producer_id, version, made, level, recoveries, registry, balances, .. } = *image;
     let saves = Arc::new(Saves { former_clusters: image.saves.former_clusters.clone(), ..Saves::default() });
     let (cluster_id, deleted) = (image.cluster_id.clone(), image.deleted.clone());
     Image {
@@ -56,6 +56,7 @@ fn numbers(image: &Image) -> Image {
         level,
         recoveries,
         registry,
+        balances,
         ..Image::default()
     }
 }

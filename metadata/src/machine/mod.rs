@@ -43,7 +43,7 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
             lake::writers::share(image, *id, *epoch, uri, change)
         }
         Command::SweepLakeTable { topic } => lake::writers::sweep(image, *topic),
-        Command::FormatCluster { cluster_id } => Ok(format_cluster(image, cluster_id)),
+        Command::FormatCluster { cluster_id, balances } => Ok(format_cluster(image, cluster_id, *balances)),
         Command::RegisterBroker { id, broker } => brokers::register_at_level_0(image, *id, broker),
         Command::StartBroker { id, broker, replaces } => brokers::start(image, *id, broker, *replaces),
         Command::ReadyBroker { id, epoch, gone } => brokers::ready(image, *id, *epoch, gone),
@@ -142,8 +142,9 @@ fn commit(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
     }
 }
 
-fn format_cluster(image: &mut Image, cluster_id: &str) -> Outcome {
+fn format_cluster(image: &mut Image, cluster_id: &str, balances: bool) -> Outcome {
     if image.cluster_id.is_empty() {
+        image.balances = balances;
         image.cluster_id = cluster_id.to_string();
     }
     Outcome::Done

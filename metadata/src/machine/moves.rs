@@ -41,6 +41,11 @@ pub(super) fn begin(image: &mut Image, moves: &[Reassignment], is_given: bool) -
     may_move(image)?;
     let mut topics = BTreeSet::new();
     for m in moves {
+        let is_as_many = image.partition(m.partition).is_some_and(|p| p.origin().len() == m.to.len());
+        if is_given && is_as_many && image.notes_placements() {
+            image.placed.insert(m.partition.topic, ());
+        }
+
         let is_seen = |p: &Partition| p.partition_epoch == m.partition_epoch;
         if is_sound(image, &m.to) && image.partition(m.partition).is_some_and(is_seen) {
             partitions::change(image, m.partition, |_| true, |_, _, p| aim(p, m));

@@ -62,6 +62,7 @@ pub(crate) fn open(image: &Image, id: TopicId) -> Result<&Arc<Topic>, Refusal> {
 
 /// Removes a topic with its name and configs, and remembers that it was deleted.
 pub(crate) fn take_out(image: &mut Image, topic: &Topic) {
+    image.placed.remove(&topic.id);
     image.topics.remove(&topic.id);
     image.names.remove(&topic.name);
     image.cold.remove(&topic.id);

@@ -40,7 +40,14 @@ enum What {
         #[command(flatten)]
         configs: SameConfigs,
     },
-    /// Even out replicas and leaders over the live brokers and their racks, as after adding a broker
+    /// Show the brokers' loads, and the moves that the cluster has made by itself, with their reasons
+    Balance {
+        #[command(flatten)]
+        remote: Remote,
+        #[command(flatten)]
+        configs: SameConfigs,
+    },
+    /// Even out the numbers of replicas and leaders over the live brokers and their racks now
     Rebalance {
         /// Only show what would move
         #[arg(long)]
@@ -118,6 +125,7 @@ impl ClusterArgs {
     pub async fn run(self, before: cli::Args) -> u8 {
         let answer = match self.what {
             What::Status { remote, configs } => status(remote, &configs.after(before)).await,
+            What::Balance { remote, configs } => balance(remote, &configs.after(before)).await,
             What::Rebalance { plan, how } => how.rebalance(before, plan).await,
             What::Drain { node, cancel, how } => {
                 how.change(before, node, if cancel { Goal::Serve } else { Goal::Drain }).await
@@ -138,6 +146,10 @@ async fn status(remote: Remote, args: &cli::Args) -> Result<Answer, String> {
     let status: Status = moves::ask(&client, Method::GET, "/cluster/v1/status", ANSWER).await?;
     let value = json!(status);
     Ok(Answer { value, text: status_text(&status), code: u8::from(!status.is_healthy) })
+}
+
+async fn balance(remote: Remote, args: &cli::Args) -> Result<Answer, String> {
+    cli::balance::show(&remote.client(args).await?).await
 }
 
 async fn give_up(topic: &str, remote: Remote, args: &cli::Args) -> Result<Answer, String> {

@@ -2,6 +2,7 @@
 
 mod access;
 pub mod acl;
+mod balance;
 mod bearer;
 pub mod broker;
 pub(crate) mod client;

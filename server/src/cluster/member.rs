@@ -204,7 +204,8 @@ impl Member {
         };
         // A no-op in a formatted cluster, but afterwards the image is current enough for `check_dirs`.
         if self.metadata.image().brokers.get(&me).is_none_or(|b| b.log_dirs != identity.log_dirs) {
-            let format = Command::FormatCluster { cluster_id: identity.cluster_id.clone() };
+            let balances = config.cluster.level >= metadata::BALANCE_LEVEL;
+            let format = Command::FormatCluster { cluster_id: identity.cluster_id.clone(), balances };
             while self.propose(format.clone()).await?.is_none() {}
         }
         loop {

@@ -7,6 +7,7 @@
 //! - `mover` adds replicas to topics and drains brokers, and `progress` reports on that.
 //! - `recover` turns one surviving broker into a cluster of its own.
 
+pub(crate) mod balancer;
 pub(crate) mod controller;
 pub(crate) mod entry;
 mod keys;

@@ -20,6 +20,7 @@ pub static BROKER_DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
     [
         GENERAL,
         super::groups::OF_BROKERS,
+        super::balance::BALANCE,
         super::cold::COLD,
         CATALOGS,
         super::schemas::OF_BROKERS,

@@ -3,9 +3,10 @@
 //! Invariant: each fact about a config is stated once, in its definition.
 //!
 //! The readers take their ranges from the definitions, DescribeConfigs its texts, and docs/reference/configs.md is generated from
-//! them. The tables are in `broker`, `catalogs`, `console`, `groups`, `imports`, `issuer`, `mirrors`, `security`, `sql`, `topic` and `config::group`.
+//! them. The tables are in `balance`, `broker`, `catalogs`, `console`, `groups`, `imports`, `issuer`, `mirrors`, `security`, `sql`, `topic` and `config::group`.
 
 mod arranging;
+mod balance;
 pub mod broker;
 mod catalogs;
 mod cold;

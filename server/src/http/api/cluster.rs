@@ -35,7 +35,7 @@ const ALTER: Need = Need::Cluster(Op::Alter);
 
 type Api = State<Arc<Broker>>;
 
-static ROUTES: [Route<Arc<Broker>>; 8] = [
+static ROUTES: [Route<Arc<Broker>>; 9] = [
     route(
         "GET",
         "/cluster/v1/status",
@@ -47,6 +47,22 @@ static ROUTES: [Route<Arc<Broker>>; 8] = [
     route("GET", "/cluster/v1/moves", DESCRIBE, "", "the progress of moves, and what they wait for", || {
         get(|State(broker): Api| async move { Json(Progress::at(&broker)) })
     }),
+    route(
+        "GET",
+        "/cluster/v1/balance",
+        DESCRIBE,
+        "",
+        "the brokers' loads, and the balancer's latest moves with their reasons",
+        || {
+            get(|State(broker): Api| async move {
+                answer(
+                    crate::cluster::balancer::status(&broker)
+                        .await
+                        .map_err(|why| (ErrorCode::REQUEST_TIMED_OUT, why.to_string())),
+                )
+            })
+        },
+    ),
     route("GET", REBALANCE, DESCRIBE, "", "the moves that would even out replicas and leaders", || get(plan)),
     route("POST", REBALANCE, ALTER, "", "begins these moves, and lists them", || {
         post(|caller| rebalance(caller, |_| Ok(())))

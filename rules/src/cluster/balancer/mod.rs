@@ -1,0 +1,257 @@
+//! Balances a cluster by itself: by racks, dead brokers, full disks, the leaders' traffic, bytes and counts, in this order.
+//!
+//! Invariants:
+//! - A move narrows the gap that it is made for, and leaves its target's disk below `FULL`, counting the moves under way.
+//! - Evening out begins further from the mean than it ends, and a partition then rests, so nothing moves to and fro.
+//! - Nothing is evened out while a broker has not reported, or while moves of others run.
+//!
+//! Loads are only in the controller's memory, so a new controller begins to watch anew. How a move runs is in `metadata::machine`.
+
+mod loads;
+mod plan;
+
+pub use loads::{DiskSpace, LoadReport, PartitionLoad, TopicLoad};
+pub use plan::{BrokerLoad, PlannedMove, Why};
+
+use super::moves::HasTable;
+use loads::Loads;
+use metadata::{Duty, Image};
+use plan::{Measure, Plan};
+use protocol::ids::{BrokerId, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use wrong::Rule;
+
+/// A broker that is so far off its share is evened out, until all are as near as `EVEN`.
+const UNEVEN: f64 = 0.2;
+const EVEN: f64 = 0.1;
+/// A disk that is so full is relieved, down to `ROOMY`.
+const FULL: f64 = 0.8;
+const ROOMY: f64 = 0.7;
+/// Smaller gaps are not worth a move.
+const TRAFFIC_GAP_MIN: f64 = (1 << 20) as f64;
+const COUNT_GAP_MIN: f64 = 10.0;
+/// A partition that has moved rests for so many times the patience: six hours by default.
+const REST_FACTOR: i64 = 36;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Off,
+    /// Only leadership moves, which copies nothing.
+    Leaders,
+    All,
+}
+
+impl Mode {
+    pub fn name(self) -> &'static str {
+        match self {
+            Mode::Off => "off",
+            Mode::Leaders => "leaders",
+            Mode::All => "all",
+        }
+    }
+}
+
+/// `cluster.rebalance*`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BalanceConfig {
+    /// `None` leaves it to `Image::balances`.
+    pub mode: Option<Mode>,
+    /// How long a gap must last. Traffic is the mean of half this time, and a new broker waits half of it.
+    pub patience_ms: i64,
+    pub dead_ms: i64,
+    pub bytes_gap_min: u64,
+    /// Whether topics move that an operator has placed.
+    pub moves_placed: bool,
+}
+
+impl BalanceConfig {
+    pub fn mode(&self, image: &Image) -> Mode {
+        self.mode.unwrap_or(if image.balances { Mode::All } else { Mode::Off })
+    }
+}
+
+/// Whether a gap is being closed.
+#[derive(Clone, Copy, Debug, Default)]
+struct Goal {
+    open_since_ms: Option<i64>,
+    is_pursued: bool,
+}
+
+impl Goal {
+    /// True if it is to be pursued now.
+    fn watch(&mut self, now_ms: i64, is_open: bool, patience_ms: i64) -> bool {
+        self.open_since_ms = is_open.then(|| self.open_since_ms.unwrap_or(now_ms));
+        self.is_pursued |= self.open_since_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms);
+        self.is_pursued
+    }
+
+    /// It ends when nothing more can be done for it, and nothing is under way that could change that.
+    fn settle(&mut self, plan: &Plan) {
+        if plan.is_at_rest() {
+            *self = Goal::default();
+        }
+    }
+}
+
+/// What one look at the cluster has found.
+#[derive(Debug, Default)]
+pub struct Look {
+    pub moves: Vec<PlannedMove>,
+    /// With the moves under way, and these.
+    pub brokers: BTreeMap<BrokerId, BrokerLoad>,
+    /// Why nothing is evened out now.
+    pub resting: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub struct Balancer {
+    loads: Loads,
+    away_since_ms: BTreeMap<BrokerId, i64>,
+    /// Brokers whose disks are being relieved.
+    full: BTreeSet<BrokerId>,
+    racks: Goal,
+    traffic: Goal,
+    newcomer: Goal,
+    bytes: Goal,
+    counts: Goal,
+    /// When replicas, or only the lead, of a partition were last moved.
+    copied_ms: BTreeMap<TopicPartition, i64>,
+    led_ms: BTreeMap<TopicPartition, i64>,
+    /// The targets of its own moves that are under way.
+    under_way: BTreeMap<TopicPartition, Vec<BrokerId>>,
+}
+
+impl Balancer {
+    /// Whether it has moves under way, so that the next look is worth taking soon.
+    pub fn is_busy(&self) -> bool {
+        !self.under_way.is_empty()
+    }
+
+    /// Notes those of the last look's moves that the cluster has begun. It ignores one whose partition has changed meanwhile.
+    pub fn begun(&mut self, now_ms: i64, image: &Image, moves: &mut Vec<PlannedMove>) {
+        moves.retain(|one| {
+            image.partition(one.change.partition).is_some_and(|now| now.target() == one.change.to)
+        });
+        for one in moves {
+            let moved_ms = if one.why == Why::Traffic { &mut self.led_ms } else { &mut self.copied_ms };
+            moved_ms.insert(one.change.partition, now_ms);
+            self.under_way.insert(one.change.partition, one.change.to.clone());
+        }
+    }
+
+    fn forget_old(&mut self, now_ms: i64, image: &Image, config: &BalanceConfig) {
+        let rest_ms = if wrong::is(Rule::BalancerHasNoGap) {
+            0
+        } else {
+            config.patience_ms.saturating_mul(REST_FACTOR)
+        };
+        self.copied_ms.retain(|_, at_ms| now_ms - *at_ms < rest_ms);
+        self.led_ms.retain(|_, at_ms| now_ms - *at_ms < rest_ms);
+        self.under_way.retain(|id, to| {
+            image.partition(*id).is_some_and(|now| now.moving.is_some() && now.target() == to)
+        });
+
+        let away =
+            image.brokers.iter().filter(|(_, broker)| !broker.is_live() && broker.duty == Duty::Serving);
+        self.away_since_ms =
+            away.map(|(id, _)| (*id, self.away_since_ms.get(id).copied().unwrap_or(now_ms))).collect();
+    }
+
+    fn why_resting(
+        &self,
+        image: &Image,
+        reports: &BTreeMap<BrokerId, LoadReport>,
+        dead: &BTreeSet<BrokerId>,
+    ) -> Option<String> {
+        let mut silent = image
+            .serving()
+            .filter(|(id, broker)| !(dead.contains(id) || broker.is_live() && reports.contains_key(id)));
+        if let Some((id, _)) = silent.next().filter(|_| !wrong::is(Rule::MissingReportIsEmpty)) {
+            return Some(format!("broker {} is away or unwell, or has not reported its load", id.0));
+        }
+        (image.sums.moving > self.under_way.len()).then(|| "other moves are under way".to_string())
+    }
+
+    /// `reports` are of the brokers that have answered just now. Pass the moves to `begun` once they are proposed.
+    pub fn look(
+        &mut self,
+        now_ms: i64,
+        image: &Image,
+        reports: &BTreeMap<BrokerId, LoadReport>,
+        has_table: HasTable<'_>,
+        config: &BalanceConfig,
+    ) -> Look {
+        self.forget_old(now_ms, image, config);
+        self.loads.learn(now_ms, image, reports, config.patience_ms / 2);
+        let dead = self.away_since_ms.iter().filter(|(_, since_ms)| now_ms - **since_ms >= config.dead_ms);
+        let dead = BTreeSet::from_iter(dead.map(|(id, _)| *id));
+
+        let mode = config.mode(image);
+        let resting = self.why_resting(image, reports, &dead);
+        let mut plan = Plan::of(self, image, reports, has_table, config.moves_placed);
+        if mode == Mode::All {
+            plan.remake(&dead);
+            self.relieve_disks(&mut plan);
+        }
+
+        match resting {
+            None if mode != Mode::Off => self.even_out(now_ms, &mut plan, mode, config),
+            _ => [&mut self.racks, &mut self.traffic, &mut self.newcomer, &mut self.bytes, &mut self.counts]
+                .into_iter()
+                .for_each(|goal| goal.open_since_ms = None),
+        }
+        Look { resting, ..plan.into_look() }
+    }
+
+    fn relieve_disks(&mut self, plan: &mut Plan) {
+        let is_pressed = |(id, load): &(&BrokerId, &BrokerLoad)| {
+            load.fullness() > if self.full.contains(id) { ROOMY } else { FULL }
+        };
+        self.full = plan.brokers.iter().filter(is_pressed).map(|(id, _)| *id).collect();
+        self.full.iter().for_each(|id| plan.relieve(*id));
+    }
+
+    fn even_out(&mut self, now_ms: i64, plan: &mut Plan, mode: Mode, config: &BalanceConfig) {
+        let patience_ms = config.patience_ms;
+        let begins_at = if wrong::is(Rule::BalancerHasNoGap) { EVEN } else { UNEVEN };
+        let copies = mode == Mode::All;
+        if self.racks.watch(now_ms, copies && plan.has_crowded_rack(), patience_ms) && copies {
+            plan.spread_racks();
+            self.racks.settle(plan);
+        }
+
+        if copies && self.newcomer.watch(now_ms, plan.has_newcomer(), patience_ms / 2) {
+            self.newcomer = Goal::default();
+            self.bytes.is_pursued = true;
+            self.counts.is_pursued = true;
+        }
+
+        // Replicas that move take their lead with them, so leaders are evened out only between such moves.
+        let is_uneven = plan.is_uneven(Measure::Traffic, begins_at, TRAFFIC_GAP_MIN);
+        if self.traffic.watch(now_ms, is_uneven, patience_ms) && plan.is_at_rest() {
+            plan.even_out(Measure::Traffic);
+            self.traffic.settle(plan);
+        }
+        if !copies {
+            return;
+        }
+
+        if self.bytes.watch(
+            now_ms,
+            plan.is_uneven(Measure::Bytes, begins_at, config.bytes_gap_min as f64),
+            patience_ms,
+        ) {
+            plan.even_out(Measure::Bytes);
+            self.bytes.settle(plan);
+        }
+        if self.counts.watch(now_ms, plan.is_uneven(Measure::Count, begins_at, COUNT_GAP_MIN), patience_ms)
+            && !self.bytes.is_pursued
+        {
+            plan.even_out(Measure::Count);
+            self.counts.settle(plan);
+        }
+    }
+}
+
+#[cfg(test)]
+mod balancer_test;

@@ -1,0 +1,559 @@
+//! The moves of one look at the cluster, and each broker's load as it will be after them.
+//!
+//! Invariants:
+//! - Only a live broker that has reported, and is not being drained, gets a replica or a lead.
+//! - No move takes a replica from the lake's sole writer. None but a dead broker's leaves a partition on fewer racks.
+//! - A partition that is moving counts where it goes.
+
+use super::loads::{LoadReport, Weight};
+use super::{Balancer, EVEN, FULL, Look, ROOMY};
+use crate::cluster::moves::HasTable;
+use metadata::lake::owners;
+use metadata::{Duty, Image, Reassignment};
+use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use wrong::Rule;
+
+/// A broker takes part in four copies at once, or in a hundred that are too small to matter.
+const TURNS: usize = 100;
+const LARGE_TURNS: usize = 25;
+const SMALL_BYTES: u64 = 1 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Why {
+    Racks,
+    DeadBroker,
+    FullDisk,
+    Traffic,
+    Bytes,
+    Count,
+}
+
+impl Why {
+    pub fn name(self) -> &'static str {
+        match self {
+            Why::Racks => "racks",
+            Why::DeadBroker => "dead_broker",
+            Why::FullDisk => "full_disk",
+            Why::Traffic => "traffic",
+            Why::Bytes => "bytes",
+            Why::Count => "count",
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct PlannedMove {
+    pub change: Reassignment,
+    /// The brokers that give and get the replica, or the lead.
+    pub from: BrokerId,
+    pub to: BrokerId,
+    /// What is copied.
+    pub bytes: u64,
+    pub why: Why,
+    /// The reason, with its numbers.
+    pub sentence: String,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct BrokerLoad {
+    pub replicas: usize,
+    pub bytes: u64,
+    /// Bytes a second, of the partitions that prefer it as their leader.
+    pub traffic: f64,
+    /// 0 if it has not reported.
+    pub disk_bytes: u64,
+    /// Of its disk, also by other programs.
+    pub used_bytes: u64,
+    is_open: bool,
+    rack: Option<String>,
+    /// What its copies take of `TURNS`.
+    turns: usize,
+}
+
+impl BrokerLoad {
+    pub fn fullness(&self) -> f64 {
+        self.used_bytes as f64 / self.disk_bytes.max(1) as f64
+    }
+
+    fn has_room(&self, bytes: u64, fullness: f64) -> bool {
+        ((self.used_bytes + bytes) as f64) < fullness * self.disk_bytes as f64
+    }
+
+    fn amount(&self, measure: Measure) -> f64 {
+        match measure {
+            Measure::Traffic => self.traffic,
+            Measure::Bytes => self.bytes as f64,
+            Measure::Count => self.replicas as f64,
+        }
+    }
+
+    /// A larger disk has a larger share of the bytes.
+    fn claim(&self, measure: Measure) -> f64 {
+        if measure == Measure::Bytes { self.disk_bytes as f64 } else { 1.0 }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Measure {
+    Traffic,
+    Bytes,
+    Count,
+}
+
+/// Where a broker stands in one measure.
+#[derive(Clone, Copy, Debug)]
+struct Standing {
+    id: BrokerId,
+    share: f64,
+    /// Negative below its share.
+    excess: f64,
+}
+
+impl Standing {
+    fn is_off(&self, by: f64) -> bool {
+        self.excess.abs() > by * self.share
+    }
+
+    fn percent(&self) -> f64 {
+        (100.0 * (self.share + self.excess) / self.share.max(f64::MIN_POSITIVE)).round()
+    }
+}
+
+/// One partition.
+struct Slot {
+    id: TopicPartition,
+    epoch: i32,
+    replicas: Vec<BrokerId>,
+    weight: Weight,
+    /// The broker that must keep its replica.
+    pinned: Option<BrokerId>,
+    /// It has a leader to copy from, and no move of this look.
+    can_move: bool,
+    /// All its replicas are in sync, and it is not moving.
+    is_calm: bool,
+    /// No operator has placed it.
+    is_free: bool,
+    copy_rests: bool,
+    lead_rests: bool,
+}
+
+impl Slot {
+    fn turns(&self) -> usize {
+        if self.weight.bytes < SMALL_BYTES { 1 } else { LARGE_TURNS }
+    }
+
+    fn amount(&self, measure: Measure) -> f64 {
+        match measure {
+            Measure::Traffic => self.weight.traffic,
+            Measure::Bytes => self.weight.bytes as f64,
+            Measure::Count => 1.0,
+        }
+    }
+
+    fn may_give(&self, from: BrokerId) -> bool {
+        self.can_move
+            && self.is_calm
+            && !self.copy_rests
+            && self.pinned != Some(from)
+            && self.replicas.contains(&from)
+    }
+}
+
+pub(super) struct Plan {
+    pub brokers: BTreeMap<BrokerId, BrokerLoad>,
+    /// The largest first.
+    slots: Vec<Slot>,
+    moves: Vec<PlannedMove>,
+    has_moves_under_way: bool,
+    /// The lake's sole writer, and the replicas that it must keep.
+    writer: Option<BrokerId>,
+    kept: BrokerLoad,
+}
+
+impl Plan {
+    pub fn of(
+        balancer: &Balancer,
+        image: &Image,
+        reports: &BTreeMap<BrokerId, LoadReport>,
+        has_table: HasTable<'_>,
+        moves_placed: bool,
+    ) -> Plan {
+        let load = |(id, broker): (&BrokerId, &metadata::Broker)| {
+            let guessed = reports.values().next().filter(|_| wrong::is(Rule::MissingReportIsEmpty));
+            let disk = reports.get(id).or(guessed).map(|report| report.disk).unwrap_or_default();
+            let load = BrokerLoad {
+                disk_bytes: disk.bytes,
+                used_bytes: disk.bytes.saturating_sub(disk.free_bytes),
+                is_open: broker.is_live() && broker.duty == Duty::Serving && disk.bytes > 0,
+                rack: broker.rack.clone(),
+                ..BrokerLoad::default()
+            };
+            (*id, load)
+        };
+        let brokers = image.brokers.iter().map(load).collect();
+        let mut plan = Plan {
+            brokers,
+            slots: Vec::new(),
+            moves: Vec::new(),
+            has_moves_under_way: balancer.is_busy(),
+            writer: owners::pinned(image),
+            kept: BrokerLoad::default(),
+        };
+
+        for topic in image.topics.values() {
+            let pinned = plan.writer.filter(|_| has_table(topic));
+            for (partition, index) in topic.partitions.iter().zip(0..) {
+                let id = TopicPartition { topic: topic.id, partition: PartitionIndex(index) };
+                let is_counted = !wrong::is(Rule::MovesUnderWayUncounted);
+                let slot = Slot {
+                    id,
+                    epoch: partition.partition_epoch,
+                    replicas: if is_counted { partition.target() } else { partition.origin() }.to_vec(),
+                    weight: balancer.loads.weight(id),
+                    pinned,
+                    can_move: partition.led_by().is_some() && !topic.is_closed(),
+                    is_calm: partition.moving.is_none() && partition.isr.len() == partition.replicas.len(),
+                    is_free: moves_placed || !image.placed.contains_key(&topic.id),
+                    copy_rests: balancer.copied_ms.contains_key(&id),
+                    lead_rests: balancer.led_ms.contains_key(&id),
+                };
+                plan.count(&slot, partition.origin());
+                plan.slots.push(slot);
+            }
+        }
+        plan.slots.sort_by_key(|slot| std::cmp::Reverse(slot.weight.bytes));
+        plan
+    }
+
+    fn change(&mut self, id: BrokerId, change: impl FnOnce(&mut BrokerLoad)) {
+        if let Some(load) = self.brokers.get_mut(&id) {
+            change(load);
+        }
+    }
+
+    /// Adds a partition to its brokers' loads. A copy under way counts in full, although a part of it is on the disk already.
+    fn count(&mut self, slot: &Slot, origin: &[BrokerId]) {
+        let Weight { bytes, traffic, .. } = slot.weight;
+        if slot.pinned.is_some() {
+            self.kept.replicas += 1;
+            self.kept.bytes += bytes;
+        }
+
+        for (place, id) in slot.replicas.iter().enumerate() {
+            self.change(*id, |load| {
+                load.replicas += 1;
+                load.bytes += bytes;
+                load.traffic += if place == 0 { traffic } else { 0.0 };
+                if !origin.contains(id) {
+                    load.used_bytes += bytes;
+                    load.turns += slot.turns();
+                }
+            });
+        }
+        for id in origin.iter().filter(|id| !slot.replicas.contains(id)) {
+            self.change(*id, |load| {
+                load.used_bytes = load.used_bytes.saturating_sub(bytes);
+                load.turns += slot.turns();
+            });
+        }
+    }
+
+    pub fn into_look(self) -> Look {
+        Look { moves: self.moves, brokers: self.brokers, resting: None }
+    }
+
+    pub fn is_at_rest(&self) -> bool {
+        self.moves.is_empty() && !self.has_moves_under_way
+    }
+
+    fn open(&self) -> impl Iterator<Item = (BrokerId, &BrokerLoad)> {
+        self.brokers.iter().filter(|(_, load)| load.is_open).map(|(id, load)| (*id, load))
+    }
+
+    /// How many of the partition's replicas, apart from the one on `from`, are in the rack of `id`.
+    fn in_rack(&self, slot: &Slot, from: BrokerId, id: BrokerId) -> usize {
+        let rack = |id: &BrokerId| self.brokers.get(id).and_then(|load| load.rack.as_deref());
+        let others = slot.replicas.iter().filter(|other| **other != from);
+        others.filter(|other| rack(other).is_some() && rack(other) == rack(&id)).count()
+    }
+
+    fn keeps_racks(&self, slot: &Slot, from: BrokerId, to: BrokerId) -> bool {
+        self.in_rack(slot, from, to) <= self.in_rack(slot, from, from) || wrong::is(Rule::BalancerGivesUpRack)
+    }
+
+    fn may_take(&self, slot: &Slot, to: BrokerId) -> bool {
+        !slot.replicas.contains(&to)
+            && self
+                .brokers
+                .get(&to)
+                .is_some_and(|load| load.is_open && load.has_room(slot.weight.bytes, FULL))
+    }
+
+    fn has_turn(&self, slot: &Slot, id: BrokerId) -> bool {
+        self.brokers.get(&id).is_some_and(|load| load.turns + slot.turns() <= TURNS)
+    }
+
+    /// The best broker to take over the replica on `from`.
+    fn heir(&self, slot: &Slot, from: BrokerId) -> Option<BrokerId> {
+        let fill = |load: &BrokerLoad| {
+            if slot.weight.bytes < SMALL_BYTES {
+                load.replicas as f64
+            } else {
+                load.bytes as f64 / load.disk_bytes as f64
+            }
+        };
+        let able = self.open().filter(|(id, _)| self.may_take(slot, *id));
+        let ranked = able.map(|(id, load)| (self.in_rack(slot, from, id), fill(load), id));
+        ranked.min_by(|left, right| left.0.cmp(&right.0).then(left.1.total_cmp(&right.1))).map(|(.., id)| id)
+    }
+
+    /// Gives `to` the replica on `from`, or only its lead if it has one already.
+    fn shift(&mut self, index: usize, from: BrokerId, to: BrokerId, why: Why, sentence: String) {
+        let Some(slot) = self.slots.get_mut(index) else { return };
+        let copies = !slot.replicas.contains(&to);
+        let elects = slot.replicas.first() == Some(&from);
+        for replica in slot.replicas.iter_mut().filter(|replica| [from, to].contains(replica)) {
+            *replica = if *replica == from { to } else { from };
+        }
+        slot.can_move = false;
+
+        let bytes = if copies { slot.weight.bytes } else { 0 };
+        let traffic = if elects { slot.weight.traffic } else { 0.0 };
+        let turns = if copies { slot.turns() } else { 1 };
+        let change = Reassignment {
+            partition: slot.id,
+            partition_epoch: slot.epoch,
+            to: slot.replicas.clone(),
+            elects,
+        };
+        self.moves.push(PlannedMove { change, from, to, bytes, why, sentence });
+
+        self.change(from, |load| {
+            load.replicas -= usize::from(copies);
+            load.bytes -= bytes;
+            load.used_bytes = load.used_bytes.saturating_sub(bytes);
+            load.traffic -= traffic;
+            load.turns += turns;
+        });
+        self.change(to, |load| {
+            load.replicas += usize::from(copies);
+            load.bytes += bytes;
+            load.used_bytes += bytes;
+            load.traffic += traffic;
+            load.turns += turns;
+        });
+    }
+
+    /// Offers each partition to `pick`, which names the brokers that give and get a replica of it.
+    fn offer(
+        &mut self,
+        why: Why,
+        pick: impl Fn(&Plan, &Slot) -> Option<(BrokerId, BrokerId)>,
+        sentence: impl Fn(&Plan, BrokerId) -> String,
+    ) {
+        for index in 0..self.slots.len() {
+            let Some(slot) = self.slots.get(index).filter(|slot| slot.can_move) else { continue };
+            let Some((from, to)) = pick(self, slot) else { continue };
+
+            // A dead broker sends nothing, so only those that get its replicas set the pace.
+            if self.has_turn(slot, to) && (why == Why::DeadBroker || self.has_turn(slot, from)) {
+                self.shift(index, from, to, why, sentence(self, from));
+            }
+        }
+    }
+
+    /// Makes the replicas of dead brokers again, one for each partition at a time.
+    pub fn remake(&mut self, dead: &BTreeSet<BrokerId>) {
+        let pick = |plan: &Plan, slot: &Slot| {
+            let from =
+                slot.replicas.iter().copied().find(|id| dead.contains(id) && slot.pinned != Some(*id))?;
+            Some((from, plan.heir(slot, from)?))
+        };
+        if !dead.is_empty() {
+            self.offer(Why::DeadBroker, pick, |_, from| {
+                format!("broker {} has been away for cluster.rebalance.dead.ms", from.0)
+            });
+        }
+    }
+
+    /// Takes replicas from a full disk, the largest first, to disks that have more room even with them.
+    pub fn relieve(&mut self, from: BrokerId) {
+        let pick = |plan: &Plan, slot: &Slot| {
+            let giver = plan.brokers.get(&from).filter(|giver| giver.is_open && giver.fullness() > ROOMY)?;
+            let bytes =
+                Some(slot.weight.bytes).filter(|bytes| *bytes >= SMALL_BYTES && slot.may_give(from))?;
+            let after = giver.used_bytes.saturating_sub(bytes) as f64 / giver.disk_bytes as f64;
+
+            let able = plan.open().filter(|(id, load)| {
+                plan.may_take(slot, *id)
+                    && plan.keeps_racks(slot, from, *id)
+                    && load.has_room(bytes, after.max(ROOMY))
+            });
+            Some((from, able.min_by(|left, right| left.1.fullness().total_cmp(&right.1.fullness()))?.0))
+        };
+        let sentence = |plan: &Plan, from: BrokerId| {
+            let percent = plan.brokers.get(&from).map_or(0.0, |load| (100.0 * load.fullness()).round());
+            format!("the disk of broker {} is {percent} % full", from.0)
+        };
+        self.offer(Why::FullDisk, pick, sentence);
+    }
+
+    fn rack_move(&self, slot: &Slot) -> Option<(BrokerId, BrokerId)> {
+        let crowded = slot
+            .replicas
+            .iter()
+            .rev()
+            .copied()
+            .filter(|from| slot.is_free && self.in_rack(slot, *from, *from) > 0);
+        crowded.filter(|from| slot.may_give(*from)).find_map(|from| {
+            let to = self.heir(slot, from)?;
+            (self.in_rack(slot, from, to) < self.in_rack(slot, from, from)).then_some((from, to))
+        })
+    }
+
+    pub fn has_crowded_rack(&self) -> bool {
+        self.open().any(|(_, load)| load.rack.is_some())
+            && self.slots.iter().any(|slot| self.rack_move(slot).is_some())
+    }
+
+    pub fn spread_racks(&mut self) {
+        self.offer(Why::Racks, Plan::rack_move, |_, from| {
+            format!("broker {} shares its rack with another replica", from.0)
+        });
+    }
+
+    fn standings_without(&self, measure: Measure, left_out: Option<BrokerId>) -> Vec<Standing> {
+        let among = || self.open().filter(|(id, _)| Some(*id) != left_out);
+        let total: f64 = among().map(|(_, load)| load.amount(measure)).sum();
+        let claims: f64 = among().map(|(_, load)| load.claim(measure)).sum();
+
+        let mut all = Vec::from_iter(among().map(|(id, load)| {
+            let share = total * load.claim(measure) / claims;
+            Standing { id, share, excess: load.amount(measure) - share }
+        }));
+        all.sort_by(|left, right| right.excess.total_cmp(&left.excess));
+        all
+    }
+
+    /// Of the open brokers, the fullest first. If the lake's sole writer must keep more than its share, the others share the rest.
+    fn standings(&self, measure: Measure) -> Vec<Standing> {
+        let all = self.standings_without(measure, None);
+        let is_stuck = |standing: &&Standing| {
+            self.writer == Some(standing.id) && self.kept.amount(measure) > standing.share
+        };
+        match all.iter().find(is_stuck) {
+            Some(writer) => self.standings_without(measure, Some(writer.id)),
+            None => all,
+        }
+    }
+
+    pub fn is_uneven(&self, measure: Measure, by: f64, gap_min: f64) -> bool {
+        self.standings(measure).iter().any(|standing| standing.is_off(by) && standing.excess.abs() > gap_min)
+    }
+
+    /// Whether a broker has less than half its share of the replicas.
+    pub fn has_newcomer(&self) -> bool {
+        self.standings(Measure::Count).iter().any(|standing| standing.excess < 0.0 && standing.is_off(0.5))
+    }
+
+    /// The partition that `giver` is to hand to `taker`. None overshoots, unless only that narrows the gap.
+    fn best_between(
+        &self,
+        measure: Measure,
+        giver: Standing,
+        taker: Standing,
+        bytes: &[Standing],
+    ) -> Option<usize> {
+        let of_bytes = |id| bytes.iter().find(|standing| standing.id == id);
+        let keeps_bytes_even = |slot: &Slot| {
+            let size = slot.weight.bytes as f64;
+            slot.weight.bytes < SMALL_BYTES
+                || (of_bytes(giver.id).is_none_or(|giver| giver.excess - size >= -EVEN * giver.share)
+                    && of_bytes(taker.id).is_some_and(|taker| taker.excess + size <= EVEN * taker.share))
+        };
+        let may_move = |slot: &Slot| match measure {
+            Measure::Traffic => {
+                let is_between =
+                    slot.replicas.first() == Some(&giver.id) && slot.replicas.contains(&taker.id);
+                is_between && slot.can_move && slot.is_calm && !slot.lead_rests
+            }
+            _ => {
+                let is_between = slot.may_give(giver.id)
+                    && self.may_take(slot, taker.id)
+                    && self.keeps_racks(slot, giver.id, taker.id);
+                // A disk that was relieved must not be filled again.
+                let has_room = self.brokers.get(&taker.id).is_some_and(|load| {
+                    load.has_room(slot.weight.bytes, ROOMY) || slot.weight.bytes < SMALL_BYTES
+                });
+                is_between && has_room && (measure == Measure::Bytes || keeps_bytes_even(slot))
+            }
+        };
+
+        let fitting = giver.excess.min(-taker.excess) + EVEN / 2.0 * giver.share.min(taker.share);
+        let narrowing = 0.75 * (giver.excess - taker.excess);
+        let amount = |(_, slot): &(usize, &Slot)| slot.amount(measure);
+        let able = self.slots.iter().enumerate().filter(|slot| {
+            amount(slot) > 0.0 && amount(slot) <= narrowing && slot.1.is_free && may_move(slot.1)
+        });
+        let by_amount =
+            |left: &(usize, &Slot), right: &(usize, &Slot)| amount(left).total_cmp(&amount(right));
+
+        let best = match measure {
+            Measure::Traffic => able
+                .clone()
+                .filter(|slot| amount(slot) <= fitting)
+                .max_by(by_amount)
+                .or_else(|| able.min_by(by_amount)),
+            Measure::Bytes => {
+                able.clone().find(|slot| amount(slot) <= fitting).or_else(|| able.clone().next_back())
+            }
+            Measure::Count => able.clone().next_back(),
+        };
+        best.map(|(index, _)| index)
+    }
+
+    /// Moves from brokers above their share to those below it, while one of the two is further off than `EVEN`.
+    pub fn even_out(&mut self, measure: Measure) {
+        let (why, what) = match measure {
+            Measure::Traffic => (Why::Traffic, "the leaders' traffic"),
+            Measure::Bytes => (Why::Bytes, "the bytes"),
+            Measure::Count => (Why::Count, "the replicas"),
+        };
+
+        // Pairs of brokers between which nothing more can move in this look.
+        let mut spent = BTreeSet::new();
+        loop {
+            let standings = self.standings(measure);
+            let takers = standings.iter().rev().filter(|taker| taker.excess < 0.0);
+            let mut pairs = takers.flat_map(|taker| {
+                standings.iter().filter(|giver| giver.excess > 0.0).map(move |giver| (*giver, *taker))
+            });
+            let is_due = |(giver, taker): &(Standing, Standing)| {
+                (giver.is_off(EVEN) || taker.is_off(EVEN)) && !spent.contains(&(giver.id, taker.id))
+            };
+            let Some((giver, taker)) = pairs.find(is_due) else { return };
+
+            let has_turns = |index: &usize| match self.slots.get(*index) {
+                Some(_) if measure == Measure::Traffic => self.moves.len() < TURNS,
+                slot => {
+                    slot.is_some_and(|slot| self.has_turn(slot, giver.id) && self.has_turn(slot, taker.id))
+                }
+            };
+            match self.best_between(measure, giver, taker, &self.standings(Measure::Bytes)).filter(has_turns)
+            {
+                Some(index) => {
+                    let sentence = format!(
+                        "broker {} has {} % of its share of {what}, and broker {} has {} %",
+                        giver.id.0,
+                        giver.percent(),
+                        taker.id.0,
+                        taker.percent()
+                    );
+                    self.shift(index, giver.id, taker.id, why, sentence);
+                }
+                None => drop(spent.insert((giver.id, taker.id))),
+            }
+        }
+    }
+}
