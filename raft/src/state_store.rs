@@ -66,28 +66,31 @@ impl<I> Stored<I> {
     }
 }
 
+fn notice(level: u32) -> &'static str {
+    match level {
+        BALANCE_LEVEL.. => BALANCE_NOTICE,
+        GROUPS_LEVEL => GROUPS_NOTICE,
+        QUOTA_LEVEL => QUOTA_NOTICE,
+        MIRROR_LEVEL => MIRROR_NOTICE,
+        QUIET_LEVEL => QUIET_NOTICE,
+        STATE_LEVEL => STATE_NOTICE,
+        REPAIR_LEVEL => REPAIR_NOTICE,
+        ARRANGE_LEVEL => ARRANGE_NOTICE,
+        COLD_LEVEL => COLD_NOTICE,
+        SCHEMAS_LEVEL => SCHEMAS_NOTICE,
+        PUBLISH_LEVEL => PUBLISH_NOTICE,
+        TYPES_LEVEL => TYPES_NOTICE,
+        CLOSING_LEVEL => CLOSING_NOTICE,
+        MOVES_LEVEL => MOVES_NOTICE,
+        _ => NOTICE,
+    }
+}
+
 /// The stored form: CRC-32C, then the notice of its level from `SECURITY_LEVEL` on, then JSON.
 fn seal(stored: &Stored) -> io::Result<Vec<u8>> {
     let mut json = Vec::new();
     if stored.image.level >= SECURITY_LEVEL {
-        let notice = match stored.image.level {
-            BALANCE_LEVEL.. => BALANCE_NOTICE,
-            GROUPS_LEVEL => GROUPS_NOTICE,
-            QUOTA_LEVEL => QUOTA_NOTICE,
-            MIRROR_LEVEL => MIRROR_NOTICE,
-            QUIET_LEVEL => QUIET_NOTICE,
-            STATE_LEVEL => STATE_NOTICE,
-            REPAIR_LEVEL => REPAIR_NOTICE,
-            ARRANGE_LEVEL => ARRANGE_NOTICE,
-            COLD_LEVEL => COLD_NOTICE,
-            SCHEMAS_LEVEL => SCHEMAS_NOTICE,
-            PUBLISH_LEVEL => PUBLISH_NOTICE,
-            TYPES_LEVEL => TYPES_NOTICE,
-            CLOSING_LEVEL => CLOSING_NOTICE,
-            MOVES_LEVEL => MOVES_NOTICE,
-            _ => NOTICE,
-        };
-        serde_json::to_writer(&mut json, notice)?;
+        serde_json::to_writer(&mut json, notice(stored.image.level))?;
     }
     serde_json::to_writer(&mut json, stored)?;
     let mut out = crc32c::crc32c(&json).to_be_bytes().to_vec();
@@ -101,24 +104,7 @@ fn unseal<I: DeserializeOwned>(bytes: &[u8]) -> io::Result<Stored<I>> {
         return Err(io::Error::other("the snapshot fails its CRC"));
     }
     let after = |notice: &str| json.strip_prefix(b"\"")?.strip_prefix(notice.as_bytes())?.strip_prefix(b"\"");
-    let object = [
-        NOTICE,
-        MOVES_NOTICE,
-        CLOSING_NOTICE,
-        TYPES_NOTICE,
-        PUBLISH_NOTICE,
-        SCHEMAS_NOTICE,
-        COLD_NOTICE,
-        ARRANGE_NOTICE,
-        REPAIR_NOTICE,
-        STATE_NOTICE,
-        QUIET_NOTICE,
-        MIRROR_NOTICE,
-        QUOTA_NOTICE,
-        GROUPS_NOTICE,
-    ]
-    .into_iter()
-    .find_map(after);
+    let object = (SECURITY_LEVEL..=metadata::LEVEL).map(notice).find_map(after);
     Ok(serde_json::from_slice(object.unwrap_or(json))?)
 }
 

@@ -370,13 +370,3 @@ fn a_snapshot_of_each_level_is_read_back() {
         assert!(has_own_notice || level <= SECURITY_LEVEL, "level {level}");
     }
 }
-
-#[test]
-fn a_snapshot_of_each_level_is_read_again() {
-    for level in 0..=metadata::image::LEVEL {
-        let image = Image { level, ..Image::default() };
-        let sealed =
-            seal(&Stored { last_applied: None, membership: StoredMembership::default(), image }).unwrap();
-        assert_eq!(unseal::<Image>(&sealed).unwrap().image.level, level);
-    }
-}
