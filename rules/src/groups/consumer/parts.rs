@@ -7,10 +7,24 @@
 //! Used by everything in this folder.
 
 use protocol::Uuid;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Parts(BTreeMap<Uuid, Vec<i32>>);
+
+/// As a list of pairs, because JSON has only texts as keys.
+impl Serialize for Parts {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Parts {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Parts, D::Error> {
+        Vec::deserialize(deserializer).map(|pairs| Parts::new(pairs.into_iter()))
+    }
+}
 
 impl Parts {
     /// From any order, with repeats.
