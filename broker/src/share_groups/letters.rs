@@ -208,6 +208,7 @@ async fn write(
 pub(super) async fn run(broker: &Broker, lending: &Lending) -> Result<Infallible, ErrorCode> {
     let mut progress = lending.progress.subscribe();
     let mut failing_since_ms = None;
+    let mut touched_ms = broker.clock.mono_ms();
     loop {
         let dead = |partition: &mut SharePartition, _: &_| {
             (VecDeque::from_iter(partition.dead().take(RUNS_MAX)), partition.version())
@@ -240,6 +241,11 @@ pub(super) async fn run(broker: &Broker, lending: &Lending) -> Result<Infallible
                         .filter(|_| is_news)
                         .iter()
                         .for_each(|trouble| tracing::warn!("{trouble}"));
+                }
+                // Only a write shows that the group was reset or deleted, which ends its letters.
+                if now_ms - touched_ms >= UNTOLD_MS {
+                    touched_ms = now_ms;
+                    lending.with(broker, |partition, _| partition.touch());
                 }
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
