@@ -49,7 +49,6 @@ KAFKA_DEFAULTS = {
     "unclean.leader.election.enable": "false",
 }
 UNSUPPORTED = {
-    "errors.deadletterqueue.group.enable": "true",
     "max.decompressed.message.bytes": "1000",
     "remote.copy.lag.ms": "60000",
 }
