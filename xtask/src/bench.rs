@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The files of benches/results.
-const SUITES: [&str; 20] = [
+const SUITES: [&str; 21] = [
     "broker",
     "scale",
     "cluster",
@@ -30,6 +30,7 @@ const SUITES: [&str; 20] = [
     "sql",
     "commands",
     "mirrors",
+    "share",
 ];
 
 /// Builds the broker alone, because together with the load generator its dependencies would get other features.

@@ -79,9 +79,16 @@ fn jars(name: &str, pom: &Path) -> Result<PathBuf, String> {
 fn java(conform: &Path) -> Result<(PathBuf, PathBuf), String> {
     let pom = conform.join("pom.xml");
     let jars = jars("jars", &pom)?;
-    let sources =
-        ["Host.java", "Clients.java", "Member.java", "Driver.java", "WordCount.java", "FolderStorage.java"]
-            .map(|f| conform.join("java").join(f));
+    let sources = [
+        "Host.java",
+        "Clients.java",
+        "Member.java",
+        "Driver.java",
+        "Sharing.java",
+        "WordCount.java",
+        "FolderStorage.java",
+    ]
+    .map(|f| conform.join("java").join(f));
     let log4j = conform.join("java/log4j2.properties");
     let inputs: Vec<PathBuf> = sources.iter().chain([&pom, &log4j]).cloned().collect();
     let classes = prepared("classes", &inputs, |dir| {
@@ -99,7 +106,8 @@ fn go(conform: &Path) -> Result<PathBuf, String> {
     let source = conform.join("drivers/go");
     let files = ["go.mod", "go.sum", "line/line.go", "line/admin.go", "line/security.go"];
     let small = ["pgx/main.go", "registry/main.go"];
-    let franz = ["franz/main.go", "franz/admin.go", "franz/console.go", "franz/security.go"];
+    let franz =
+        ["franz/main.go", "franz/admin.go", "franz/console.go", "franz/security.go", "franz/share.go"];
     let sarama =
         ["sarama/main.go", "sarama/copy.go", "sarama/admin.go", "sarama/terraform.go", "sarama/security.go"];
     let inputs: Vec<PathBuf> =

@@ -85,6 +85,7 @@ public final class Driver {
             case "copy" -> copy(a);
             case "admin" -> admin(a);
             case "acls" -> acls(a);
+            case "share" -> Sharing.run(properties(a), a, IN, Driver::event);
             default -> throw new IllegalArgumentException("no such operation: " + args[0]);
         }
         event(Map.of("event", "left"));

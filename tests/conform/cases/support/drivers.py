@@ -13,6 +13,7 @@ Bytes are in base64. The first event is `{"event": "client", "version": ...}`.
 - copy (group, to, id, pause): copies the topic in transactions, offsets within; `pause` ms pass before each commit.
 - admin (filled, group): makes, grows, alters and deletes a topic, cuts the topic `filled`, lists groups; tells what it sees.
 - acls: lets alice write to topics that begin with `topic`, lists all ACLs and deletes those of bob (`listed`, `deleted`).
+- share, drain: members of share groups, for Java and franz-go. `cases/share_groups/members.py` describes them.
 
 Java's driver also tells the offsets of what it sends and reads.
 

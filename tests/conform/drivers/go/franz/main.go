@@ -248,6 +248,6 @@ func admin(a line.Arguments) error {
 func main() {
 	line.Main("franz-go", "github.com/twmb/franz-go", map[string]line.Operation{
 		"produce": produce, "consume": consume, "member": member, "copy": copyTopic, "admin": admin,
-		"console": consolePages, "acls": acls,
+		"console": consolePages, "acls": acls, "share": share, "drain": drain,
 	})
 }
