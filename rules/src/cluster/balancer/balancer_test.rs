@@ -340,7 +340,7 @@ fn busy_leaders_are_spread_without_a_copy() {
         world
             .partitions
             .iter()
-            .filter(move |(id, _)| world.image.partition(**id).unwrap().leader == BrokerId(broker))
+            .filter(|(id, _)| world.image.partition(**id).unwrap().leader == BrokerId(broker))
             .map(|(_, partition)| partition.traffic)
             .sum::<u64>()
     };
