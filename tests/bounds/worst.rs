@@ -11,6 +11,14 @@ use xtask::schema::{Field, Message, Type};
 
 /// Items of a list that does not count towards those of the request.
 const DETAILS_MAX: usize = 1_000_000;
+const EMPTY_AT_FIRST: [&str; 6] = [
+    "ActiveTasks",
+    "StandbyTasks",
+    "WarmupTasks",
+    "SourceTopicRegex",
+    "CopartitionGroups",
+    "AcknowledgementBatches",
+];
 /// Topics, groups and transactional ids `shop-0`, `shop-1`, .. that exist, and the partitions of the first.
 pub const KNOWN: usize = 4;
 pub const PARTITIONS: i32 = 100;
@@ -169,6 +177,10 @@ impl Encoder<'_> {
         match self.shape.names {
             // A quota's entity of a made-up type would be refused before its name and its keys are read.
             _ if f.name == "EntityType" && !is_in_long_list => "user".into(),
+            // Members of share groups and streams groups choose their ids, and are refused with a long one or none.
+            _ if f.name == "MemberId" && self.shape.api.key >= 76 && self.shape.names != Names::Longest => {
+                "member".into()
+            }
             Names::Longest => padded(i16::MAX as usize),
             Names::Unknown => padded(TOPIC_NAME_MAX),
             // With a member's id, no request would get as far as the group.
@@ -198,7 +210,7 @@ impl Encoder<'_> {
             "ResourceType" => 2,
             "Acks" | "ReplicaId" | "Timestamp" | "GenerationIdOrMemberEpoch" | "GenerationId" => -1,
             "NumPartitions" | "Count" => 10_000,
-            "ReplicationFactor" | "BrokerIds" | "Replicas" | "MinBytes" => 1,
+            "ReplicationFactor" | "BrokerIds" | "Replicas" | "MinBytes" | "MaxRecords" => 1,
             "SessionEpoch" => 0,
             _ if name.ends_with("TimeoutMs") => 10_000,
             _ if name.ends_with("MaxBytes") => i32::MAX.into(),
@@ -216,7 +228,9 @@ impl Encoder<'_> {
             Type::Int32 | Type::Uint32 => int(4),
             Type::Int64 | Type::Float64 => int(8),
             // So all that can be included is, and ten thousand topics are only rehearsed.
-            Type::Bool => self.out.push(u8::from(f.name != "AllowAutoTopicCreation")),
+            Type::Bool => {
+                self.out.push(u8::from(!["AllowAutoTopicCreation", "IsRenewAck"].contains(&f.name.as_str())))
+            }
             Type::Uuid => match self.shape.names {
                 Names::Same | Names::Different => self.out.extend(self.id.0),
                 Names::Unknown => self.out.extend((n as u128 + 1).to_be_bytes()),
@@ -237,6 +251,10 @@ impl Encoder<'_> {
             }
             // A made-up config or assignment would have its topic refused at once.
             Type::Array(_) if path.is_none() && f.is_detail() && self.shape.names != Names::Unknown => {
+                self.length(0, true)
+            }
+            // A member that joins a streams group, or opens a share session, is refused if it has any of these.
+            Type::Array(_) if path.is_none() && EMPTY_AT_FIRST.contains(&f.name.as_str()) => {
                 self.length(0, true)
             }
             Type::Array(item) => {

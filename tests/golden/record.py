@@ -7,8 +7,9 @@ One run starts the broker on an empty folder, sends one client's calls (see `cal
 writes tests/golden/wire/<client>/<api>_v<N>[-<codec>]_{request,response}.hex: a comment line with client and version, then
 the whole frame (length included) in hex, 32 bytes a line. Of several exchanges of one (api, version) the largest
 under 3,000 bytes is kept. --client is one of librdkafka, kafka-python, aiokafka, java, java-probes (what Kafka's tools ask of
-any cluster; its frames lie beside those of java). --only acls,topics writes the frames of APIs with such names alone. Java
-needs Kafka's tools: a program PATH that takes a class name and its arguments. Needs confluent-kafka, kafka-python and aiokafka.
+any cluster), java-groups (share groups and streams groups); the frames of the last two lie beside those of java. --only
+acls,topics writes the frames of APIs with such names alone. Java needs Kafka's tools and the classes of tests/conform/java: a
+program PATH that takes a class name and its arguments. Needs confluent-kafka, kafka-python and aiokafka.
 
 The path of the data folder, which DescribeLogDirs answers with, is replaced by one of the same length, so that no path of
 this machine is kept.
@@ -44,6 +45,9 @@ NAMES = {
     50: "describe_user_scram_credentials", 51: "alter_user_scram_credentials",
     57: "update_features", 64: "unregister_broker", 80: "add_raft_voter", 81: "remove_raft_voter",
     68: "consumer_group_heartbeat", 69: "consumer_group_describe", 74: "list_config_resources", 75: "describe_topic_partitions",
+    76: "share_group_heartbeat", 77: "share_group_describe", 78: "share_fetch", 79: "share_acknowledge",
+    88: "streams_group_heartbeat", 89: "streams_group_describe",
+    90: "describe_share_group_offsets", 91: "alter_share_group_offsets", 92: "delete_share_group_offsets",
 }  # fmt: skip
 
 
@@ -372,6 +376,24 @@ def calls_java_probes(address, topic, run_class, log_dir):
     return java_version()
 
 
+def calls_java_groups(address: str, topic: str, run_class: str, folder: str) -> str:
+    tool = java_tool(run_class, address)
+    tool("TopicCommand", "--create", "--topic", topic, "--partitions", "1")
+    tool("ConsoleProducer", "--topic", topic, stdin="a b\nb c\n")
+
+    shares, group = "consumer.group.ShareGroupCommand", ["--group", "g-share"]
+    tool(shares, *group, "--reset-offsets", "--topic", topic, "--to-earliest", "--execute")
+    tool("consumer.ConsoleShareConsumer", *group, "--topic", topic, "--max-messages", "2")
+    tool(shares, *group, "--describe")
+    tool(shares, *group, "--delete-offsets", "--topic", topic)
+
+    counter = [run_class, "WordCount", address, "g-streams", topic, "counts", f"{folder}/state", "group.protocol=streams"]
+    with subprocess.Popen(counter, stdin=subprocess.PIPE):
+        tool("consumer.ConsoleConsumer", "--topic", "counts", "--from-beginning", "--max-messages", "1")
+        tool("streams.StreamsGroupCommand", "--describe", "--group", "g-streams", "--members")
+    return java_version()
+
+
 def java_version():
     return f"Apache Kafka {os.environ.get('KAFKA_TOOLS_VERSION', '4.3.1')} (Java clients and tools)"
 
@@ -462,7 +484,9 @@ def start_broker(path, folder, port):
 def main():
     p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     p.add_argument("--broker", required=True)
-    p.add_argument("--client", required=True, choices=["librdkafka", "kafka-python", "aiokafka", "java", "java-probes"])
+    p.add_argument(
+        "--client", required=True, choices=["librdkafka", "kafka-python", "aiokafka", "java", "java-probes", "java-groups"]
+    )
     p.add_argument("--api-version", help="kafka-python only: act as for this broker version, e.g. 1.0")
     p.add_argument("--run-class")
     p.add_argument("--only", default="", help="parts of the names of APIs whose frames are written, with commas")
@@ -485,6 +509,8 @@ def main():
                 version = calls_aiokafka(address, "golden", proxy)
             elif a.client == "java-probes":
                 name, version = "java", calls_java_probes(address, "golden", a.run_class, f"{folder}/data/logs")
+            elif a.client == "java-groups":
+                name, version = "java", calls_java_groups(address, "golden", a.run_class, folder)
             else:
                 version = calls_java(address, "golden", proxy, a.run_class)
             time.sleep(0.3)

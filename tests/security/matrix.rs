@@ -85,6 +85,10 @@ fn every_api_needs_its_rights_and_no_others() {
     let s = Secured::start(&[
         "group.consumer.session.timeout.ms=600000",
         "group.consumer.max.session.timeout.ms=600000",
+        "group.share.session.timeout.ms=600000",
+        "group.share.max.session.timeout.ms=600000",
+        "group.streams.session.timeout.ms=600000",
+        "group.streams.max.session.timeout.ms=600000",
     ]);
     let mut matrix = Matrix { admin: s.admin(), tried: s.user("tried"), scenes: 0, faults: Vec::new() };
     // The coordinators' topics are made at their first use, which is no row's doing.

@@ -58,6 +58,10 @@ fn trimmed(key: i16, answer: Tree) -> Tree {
         matches!((key, name), (18, _) | (19, "configs") | (35, "results") | (55, "topics" | "nodes"))
     };
     match answer {
+        // Epochs and the moment of an assignment differ. The conformance suite compares the rest of these groups.
+        _ if matches!(key, 76..=79 | 88..=92) => {
+            Tree::Text(format!("{:?}", Vec::from_iter(codes(&answer).into_iter().filter(|code| *code != 0))))
+        }
         Tree::List(all) => Tree::List(all.into_iter().map(|t| trimmed(key, t)).collect()),
         Tree::Struct(fields) => {
             let field = |(name, t): (String, Tree)| match t {

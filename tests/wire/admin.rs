@@ -434,8 +434,17 @@ fn nothing_at_all() {
         69: k69_consumer_group_describe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
         74: k74_list_config_resources ListConfigResourcesRequest ListConfigResourcesResponse,
         75: k75_describe_topic_partitions DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse,
+        76: k76_share_group_heartbeat ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse,
+        77: k77_share_group_describe ShareGroupDescribeRequest ShareGroupDescribeResponse,
+        78: k78_share_fetch ShareFetchRequest ShareFetchResponse,
+        79: k79_share_acknowledge ShareAcknowledgeRequest ShareAcknowledgeResponse,
         80: k80_add_raft_voter AddRaftVoterRequest AddRaftVoterResponse,
         81: k81_remove_raft_voter RemoveRaftVoterRequest RemoveRaftVoterResponse,
+        88: k88_streams_group_heartbeat StreamsGroupHeartbeatRequest StreamsGroupHeartbeatResponse,
+        89: k89_streams_group_describe StreamsGroupDescribeRequest StreamsGroupDescribeResponse,
+        90: k90_describe_share_group_offsets DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse,
+        91: k91_alter_share_group_offsets AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse,
+        92: k92_delete_share_group_offsets DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse,
     );
     // acks=0 has no answer, and a replica id of 0 is a broker's.
     let q = k00_produce::ProduceRequest { acks: -1, ..Default::default() };

@@ -128,6 +128,8 @@ fn admin_body(key: i16, v: i16) -> Option<Bytes> {
         }),
         24..=28 | 61 | 65 | 66 => transaction_body(key, v),
         33 | 35 | 47 | 68 | 69 | 74 => group_and_config_body(key, v),
+        76..=79 | 90..=92 => share_body(key, v),
+        88 | 89 => Some(streams_body(key, v)),
         32 => of!(DescribeConfigsRequest {
             resources: vec![DescribeConfigsResource {
                 resource_type: 2,
@@ -274,6 +276,95 @@ fn group_and_config_body(key: i16, v: i16) -> Option<Bytes> {
         }),
         _ => None,
     }
+}
+
+/// Of a share group that nobody is in.
+fn share_body(key: i16, v: i16) -> Option<Bytes> {
+    macro_rules! of {
+        ($q:expr) => {
+            Some(encode(key, v, 7, Some("wire"), &$q))
+        };
+    }
+    match key {
+        76 => of!(k76_share_group_heartbeat::ShareGroupHeartbeatRequest {
+            group_id: "share".into(),
+            member_id: "no".into(),
+            member_epoch: 1,
+            subscribed_topic_names: Some(vec!["t".into()]),
+            ..Default::default()
+        }),
+        77 => of!(k77_share_group_describe::ShareGroupDescribeRequest {
+            group_ids: vec!["share".into()],
+            ..Default::default()
+        }),
+        78 => {
+            use k78_share_fetch::request::{FetchPartition, FetchTopic, ShareFetchRequest};
+            let partition =
+                FetchPartition { acknowledgement_batches: vec![Default::default()], ..Default::default() };
+            of!(ShareFetchRequest {
+                group_id: Some("share".into()),
+                member_id: Some("no".into()),
+                share_session_epoch: 1,
+                topics: vec![FetchTopic { partitions: vec![partition], ..Default::default() }],
+                forgotten_topics_data: vec![Default::default()],
+                ..Default::default()
+            })
+        }
+        79 => {
+            use k79_share_acknowledge::request::*;
+            let partition = AcknowledgePartition {
+                partition_index: 0,
+                acknowledgement_batches: vec![Default::default()],
+            };
+            of!(ShareAcknowledgeRequest {
+                group_id: Some("share".into()),
+                member_id: Some("no".into()),
+                share_session_epoch: 1,
+                topics: vec![AcknowledgeTopic { partitions: vec![partition], ..Default::default() }],
+                ..Default::default()
+            })
+        }
+        90 => {
+            use k90_describe_share_group_offsets::request::*;
+            let topic = DescribeShareGroupOffsetsRequestTopic { topic_name: "t".into(), partitions: vec![0] };
+            let group =
+                DescribeShareGroupOffsetsRequestGroup { group_id: "share".into(), topics: Some(vec![topic]) };
+            of!(DescribeShareGroupOffsetsRequest { groups: vec![group] })
+        }
+        91 => {
+            use k91_alter_share_group_offsets::request::*;
+            let topic = AlterShareGroupOffsetsRequestTopic {
+                topic_name: "t".into(),
+                partitions: vec![Default::default()],
+            };
+            of!(AlterShareGroupOffsetsRequest { group_id: "share".into(), topics: vec![topic] })
+        }
+        92 => {
+            use k92_delete_share_group_offsets::request::*;
+            let topic = DeleteShareGroupOffsetsRequestTopic { topic_name: "t".into() };
+            of!(DeleteShareGroupOffsetsRequest { group_id: "share".into(), topics: vec![topic] })
+        }
+        _ => None,
+    }
+}
+
+/// Of a streams group whose source topic is missing, so that no internal topic is created.
+fn streams_body(key: i16, v: i16) -> Bytes {
+    use k88_streams_group_heartbeat::request::{CopartitionGroup, TopicInfo};
+    if key == 89 {
+        let describe = k89_streams_group_describe::StreamsGroupDescribeRequest {
+            group_ids: vec!["streams".into()],
+            ..Default::default()
+        };
+        return encode(key, v, 7, Some("wire"), &describe);
+    }
+
+    let mut join = streams_join("streams", "no");
+    for part in join.topology.iter_mut().flat_map(|topology| &mut topology.subtopologies) {
+        part.state_changelog_topics = vec![TopicInfo { name: "changelog".into(), ..Default::default() }];
+        part.copartition_groups = vec![CopartitionGroup { source_topics: vec![0], ..Default::default() }];
+    }
+    encode(key, v, 7, Some("wire"), &join)
 }
 
 /// What tools ask of any cluster.

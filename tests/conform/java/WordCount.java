@@ -13,7 +13,7 @@ import org.apache.kafka.streams.kstream.Materialized;
 public final class WordCount {
     private WordCount() { }
 
-    /** Arguments: bootstrap, application id, input topic, output topic, folder for the state. */
+    /** Arguments: bootstrap, application id, input topic, output topic, folder for the state, and configs as name=value. */
     public static void main(String[] args) throws Exception {
         Properties p = new Properties();
         p.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, args[0]);
@@ -29,6 +29,14 @@ public final class WordCount {
         p.put(StreamsConfig.consumerPrefix("session.timeout.ms"), 6000);
         p.put(StreamsConfig.consumerPrefix("heartbeat.interval.ms"), 1000);
         p.put(StreamsConfig.producerPrefix("transaction.timeout.ms"), 10000);
+        for (String config : Arrays.asList(args).subList(5, args.length)) {
+            p.put(config.split("=")[0], config.split("=")[1]);
+        }
+        if ("streams".equals(p.get(StreamsConfig.GROUP_PROTOCOL_CONFIG))) {
+            // In a streams group the broker sets them.
+            p.remove(StreamsConfig.consumerPrefix("session.timeout.ms"));
+            p.remove(StreamsConfig.consumerPrefix("heartbeat.interval.ms"));
+        }
         StreamsBuilder b = new StreamsBuilder();
         b.<String, String>stream(args[2])
             .flatMapValues(line -> Arrays.asList(line.split(" ")))

@@ -871,6 +871,7 @@ impl CallInfo {
                 info.member = request.member_id.clone();
             }
             R::DescribeConsumer { .. }
+            | R::Journaled { .. }
             | R::DeleteOffsets { .. }
             | R::TxnEnded(_)
             | R::Describe { .. }

@@ -75,6 +75,15 @@ requests! {
     69 v 1 in k69_consumer_group_describe: ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse;
     74 v 1 in k74_list_config_resources: ListConfigResourcesRequest => ListConfigResourcesResponse;
     75 v 0 in k75_describe_topic_partitions: DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
+    76 v 1 in k76_share_group_heartbeat: ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse;
+    77 v 1 in k77_share_group_describe: ShareGroupDescribeRequest => ShareGroupDescribeResponse;
+    78 v 2 in k78_share_fetch: ShareFetchRequest => ShareFetchResponse;
+    79 v 2 in k79_share_acknowledge: ShareAcknowledgeRequest => ShareAcknowledgeResponse;
     80 v 1 in k80_add_raft_voter: AddRaftVoterRequest => AddRaftVoterResponse;
     81 v 0 in k81_remove_raft_voter: RemoveRaftVoterRequest => RemoveRaftVoterResponse;
+    88 v 0 in k88_streams_group_heartbeat: StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse;
+    89 v 0 in k89_streams_group_describe: StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
+    90 v 1 in k90_describe_share_group_offsets: DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
+    91 v 0 in k91_alter_share_group_offsets: AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
+    92 v 0 in k92_delete_share_group_offsets: DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
 }

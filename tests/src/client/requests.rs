@@ -3,6 +3,9 @@
 use super::Client;
 use bytes::Bytes;
 use protocol::Records;
+use protocol::message::k88_streams_group_heartbeat::request::{
+    StreamsGroupHeartbeatRequest, Subtopology, Topology,
+};
 use protocol::message::*;
 use protocol::records::{BatchBuilder, Codec, NewRecord};
 
@@ -148,4 +151,21 @@ pub fn list_offsets(topic: &str, timestamp: i64) -> ListOffsetsRequest {
 pub fn alter(resource: &str, name: &str, operation: i8, value: Option<&str>) -> AlterConfigsResource {
     let c = AlterableConfig { name: name.into(), config_operation: operation, value: value.map(Into::into) };
     AlterConfigsResource { resource_type: 2, resource_name: resource.into(), configs: vec![c] }
+}
+
+/// The first heartbeat of a member of a streams group whose topology only reads `topic`.
+pub fn streams_join(group: &str, topic: &str) -> StreamsGroupHeartbeatRequest {
+    let part =
+        Subtopology { subtopology_id: "0".into(), source_topics: vec![topic.into()], ..Default::default() };
+    StreamsGroupHeartbeatRequest {
+        group_id: group.into(),
+        member_id: "member".into(),
+        rebalance_timeout_ms: 600_000,
+        topology: Some(Topology { epoch: 0, subtopologies: vec![part] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        process_id: Some("process".into()),
+        ..Default::default()
+    }
 }

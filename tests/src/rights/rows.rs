@@ -1,10 +1,13 @@
 //! The table: a request of every served API and version, with the rights that it needs.
 
 use super::Refusal::Hides;
-use super::Stage::{Consumer, Member, Nothing, Producer, Ruled, Transaction};
+use super::Stage::{
+    Consumer, Member, Nothing, Producer, Ruled, ShareMember, Shared, StreamsMember, Transaction,
+};
+use super::scene::SHARE_MEMBER;
 use super::{GROUPS, IDS, Row, Scene, TOPICS};
 use crate::client::requests::{
-    alter, batch, commit, create, fetch, join, list_offsets, metadata, sync, topic,
+    alter, batch, commit, create, fetch, join, list_offsets, metadata, streams_join, sync, topic,
 };
 use crate::secure::On::{self, Cluster};
 use crate::secure::Op::*;
@@ -22,6 +25,9 @@ pub fn rows() -> Vec<Row> {
         offsets(),
         members(),
         groups(),
+        share_members(),
+        share_offsets(),
+        streams_groups(),
         transactions(),
         markers(),
         configs(),
@@ -233,6 +239,86 @@ fn groups() -> Vec<Row> {
             .or(Describe, Cluster)
             .listing(),
         Row::new("of a group", delete).needs(Delete, GROUPS).changing(),
+    ]
+}
+
+fn share_members() -> Vec<Row> {
+    use k78_share_fetch::request::*;
+    let describe = |s: &Scene| k77_share_group_describe::ShareGroupDescribeRequest {
+        group_ids: vec![s.group.clone()],
+        include_authorized_operations: true,
+    };
+    let open = |s: &Scene| ShareFetchRequest {
+        group_id: Some(s.group.clone()),
+        member_id: Some(SHARE_MEMBER.into()),
+        max_records: 1,
+        batch_size: 1,
+        topics: vec![FetchTopic { topic_id: s.topic_id, partitions: vec![Default::default()] }],
+        ..Default::default()
+    };
+    let acknowledge = |s: &Scene| k79_share_acknowledge::ShareAcknowledgeRequest {
+        group_id: Some(s.group.clone()),
+        member_id: Some("MemberWithoutSession00".into()),
+        share_session_epoch: 1,
+        ..Default::default()
+    };
+    vec![
+        Row::new("of a new member", Scene::share_subscription)
+            .needs(Read, GROUPS)
+            .needs(Describe, TOPICS)
+            .on(Shared)
+            .changing(),
+        Row::new("of a group", describe).needs(Describe, GROUPS).needs(Describe, TOPICS).on(ShareMember),
+        Row::new("at the end", open).needs(Read, GROUPS).needs(Read, TOPICS).on(ShareMember).by_id(1),
+        Row::new("without a session", acknowledge).needs(Read, GROUPS).on(ShareMember).answered(122),
+    ]
+}
+
+fn share_offsets() -> Vec<Row> {
+    use k90_describe_share_group_offsets::request::*;
+    use k92_delete_share_group_offsets::request::*;
+    let of = |s: &Scene, topics| DescribeShareGroupOffsetsRequest {
+        groups: vec![DescribeShareGroupOffsetsRequestGroup { group_id: s.group.clone(), topics }],
+    };
+    let one = move |s: &Scene| {
+        of(
+            s,
+            Some(vec![DescribeShareGroupOffsetsRequestTopic {
+                topic_name: s.topic.clone(),
+                partitions: vec![0],
+            }]),
+        )
+    };
+    let delete = |s: &Scene| DeleteShareGroupOffsetsRequest {
+        group_id: s.group.clone(),
+        topics: vec![DeleteShareGroupOffsetsRequestTopic { topic_name: s.topic.clone() }],
+    };
+    vec![
+        Row::new("of a topic", one).needs(Describe, GROUPS).needs(Describe, TOPICS).on(Shared),
+        Row::new("of all", move |s| of(s, None))
+            .needs(Describe, GROUPS)
+            .with(Describe, TOPICS, Hides("topic-"))
+            .on(Shared),
+        Row::new("of a partition", |s| s.share_start(0))
+            .needs(Read, GROUPS)
+            .needs(Read, TOPICS)
+            .on(Shared)
+            .changing(),
+        Row::new("of a topic", delete).needs(Delete, GROUPS).needs(Read, TOPICS).on(Shared).changing(),
+    ]
+}
+
+fn streams_groups() -> Vec<Row> {
+    let describe = |s: &Scene| k89_streams_group_describe::StreamsGroupDescribeRequest {
+        group_ids: vec![s.group.clone()],
+        include_authorized_operations: true,
+    };
+    vec![
+        Row::new("of a new member", |s| streams_join(&s.group, &s.topic))
+            .needs(Read, GROUPS)
+            .needs(Describe, TOPICS)
+            .changing(),
+        Row::new("of a group", describe).needs(Describe, GROUPS).needs(Describe, TOPICS).on(StreamsMember),
     ]
 }
 

@@ -1,7 +1,7 @@
 //! What a request of the table is about: a topic, a group and a transactional id that nothing else uses.
 //!
-//! Invariant: a scene that is built stays as it is until a request changes it, because its time-outs are minutes long. That of a
-//! `Stage::Consumer` is the broker's `group.consumer.session.timeout.ms`.
+//! Invariant: a scene that is built stays as it is until a request changes it, because its time-outs are minutes long. Those of
+//! members that only send heartbeats are the broker's `group.*.session.timeout.ms`.
 
 use super::rows;
 use crate::client::requests::{self, commit, produce};
@@ -18,11 +18,17 @@ use protocol::message::k24_add_partitions_to_txn::request::{
 };
 use protocol::message::k25_add_offsets_to_txn::AddOffsetsToTxnRequest;
 use protocol::message::k68_consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use protocol::message::k76_share_group_heartbeat::ShareGroupHeartbeatRequest;
+use protocol::message::k91_alter_share_group_offsets::request::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
 use protocol::records::{BatchBuilder, Codec, NewRecord};
 use protocol::{Str, Uuid};
 use std::fmt::Debug;
 
 const TIMEOUT_MS: i32 = 600_000;
+/// A UUID in base64, as Java's share consumer makes them.
+pub(super) const SHARE_MEMBER: &str = "ShareMemberOfTheScene0";
 /// Codes with which Apache Kafka answers while it makes a partition or loads a coordinator.
 const NOT_YET: &[i16] = &[3, 5, 6, 14, 15, 16, 51];
 
@@ -33,12 +39,18 @@ pub enum Stage {
     Nothing,
     /// Only `Scene::acl`.
     Ruled,
+    /// The topic has a record, and the group is a share group that starts after it.
+    Shared,
+    /// That share group has a member, who is assigned the partition.
+    ShareMember,
     /// The topic has a record, and the group has an offset in it. All later stages have this, too.
     Stored,
     /// The group has a member of the classic protocol.
     Member,
     /// The group has a member of the consumer protocol, who owns the partition.
     Consumer,
+    /// The group is a streams group with a member, and its topology reads the topic.
+    StreamsMember,
     /// The transactional id has a producer.
     Producer,
     /// That producer has an open transaction with a record and the group.
@@ -97,10 +109,14 @@ impl Scene {
             self.topic_id = admin.create_topic(&self.topic, 1, &[]).expect("a topic");
             insist(admin, &produce(&self.topic, 0, requests::batch(&[b"stored"]), -1));
             insist(admin, &self.find(0));
-            insist(admin, &commit(&self.group, &self.topic, 1));
+            if matches!(stage, Stage::Shared | Stage::ShareMember) {
+                insist(admin, &self.share_start(1));
+            } else {
+                insist(admin, &commit(&self.group, &self.topic, 1));
+            }
         }
         match stage {
-            Stage::Nothing | Stage::Stored => {}
+            Stage::Nothing | Stage::Stored | Stage::Shared => {}
             Stage::Ruled => {
                 admin.create_acls(&[self.acl()]).expect("an ACL");
                 crate::wait::until("the ACL is shown", || admin.acls().expect("ACLs").contains(&self.acl()));
@@ -118,6 +134,15 @@ impl Scene {
                     answer.assignment.is_some_and(|a| !a.topic_partitions.is_empty())
                 });
             }
+            Stage::ShareMember => {
+                let mut heartbeat = self.share_subscription();
+                crate::wait::until("the member is assigned the partition", || {
+                    let answer = insist(admin, &heartbeat);
+                    heartbeat.member_epoch = answer.member_epoch;
+                    answer.assignment.is_some_and(|a| !a.topic_partitions.is_empty())
+                });
+            }
+            Stage::StreamsMember => drop(insist(admin, &requests::streams_join(&self.group, &self.topic))),
             Stage::Producer | Stage::Transaction => {
                 insist(admin, &self.find(1));
                 let answer = insist(admin, &self.init());
@@ -135,7 +160,9 @@ impl Scene {
     /// All that a super user can learn about the scene: the answers to the rows that describe something.
     pub fn state(&self, admin: &mut Client) -> Vec<Tree> {
         let mut rows = rows();
-        rows.retain(|row| !row.changes && [1, 9, 15, 29, 32, 48, 50, 61, 65, 69].contains(&row.key));
+        rows.retain(|row| {
+            !row.changes && [1, 9, 15, 29, 32, 48, 50, 61, 65, 69, 77, 89, 90].contains(&row.key)
+        });
         let topics = admin.metadata(Some(&[&self.topic, &self.new_topic])).expect("an answer");
         let answers = rows.iter().map(|row| row.ask(admin, self, *row.versions.end()));
         answers.chain([Tree::parse(&format!("{topics:?}"))]).collect()
@@ -161,6 +188,24 @@ impl Scene {
             subscribed_topic_names: Some(vec![self.topic.clone()]),
             topic_partitions: Some(Vec::new()),
             ..Default::default()
+        }
+    }
+
+    /// The same for a share group.
+    pub(super) fn share_subscription(&self) -> ShareGroupHeartbeatRequest {
+        ShareGroupHeartbeatRequest {
+            group_id: self.group.clone(),
+            member_id: SHARE_MEMBER.into(),
+            subscribed_topic_names: Some(vec![self.topic.clone()]),
+            ..Default::default()
+        }
+    }
+
+    pub(super) fn share_start(&self, start_offset: i64) -> AlterShareGroupOffsetsRequest {
+        let partitions = vec![AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset }];
+        AlterShareGroupOffsetsRequest {
+            group_id: self.group.clone(),
+            topics: vec![AlterShareGroupOffsetsRequestTopic { topic_name: self.topic.clone(), partitions }],
         }
     }
 

@@ -58,6 +58,7 @@ def test_beside_secured(context: Context) -> None:
     }
     theirs = {f"listener.name.clients.scram-sha-{bits}.sasl.jaas.config": scram for bits in (256, 512)}
     theirs |= {f"{who}.append.linger.ms": "0" for who in ("controller.quorum", "group.coordinator")}
+    theirs |= {f"share.coordinator.state.topic.{what}": "1" for what in ("num.partitions", "replication.factor", "min.isr")}
     ours = {
         "listeners": "PLAINTEXT://127.0.0.1:0,CLIENTS://127.0.0.1:0",
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CLIENTS:SASL_SSL",
