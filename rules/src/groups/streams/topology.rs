@@ -259,10 +259,8 @@ impl Topology {
             return Err(Status { code: StatusCode::MissingSourceTopics, detail });
         }
 
-        // As in Kafka, a repartition topic that exists keeps its partitions when a source gets more.
-        let open = self.repartition_topics().filter(|topic| topic.partitions == 0).map(|topic| &topic.name);
-        let known =
-            sources.into_iter().chain(open).filter_map(|name| Some((name, existing(name)?))).collect();
+        // Only the sources count. Members create internal topics side by side, and must agree whichever exist so far.
+        let known = sources.into_iter().filter_map(|name| Some((name, existing(name)?))).collect();
         let mut counts = self.spread(known).unwrap_or_default();
         self.align(&mut counts)?;
 
