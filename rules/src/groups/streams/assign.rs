@@ -39,9 +39,12 @@ impl Seat<'_> {
 struct Claim {
     weight: usize,
     held: usize,
+    /// Its standbys of tasks that have lost their owner.
+    warm: usize,
 }
 
-/// Divides `total` by weight. What is left after rounding down goes to those that hold most beyond their share.
+/// Divides `total` by weight. What is left after rounding down goes to those that hold more than their share, and
+/// then to those that could take over more from standbys.
 fn divide(total: usize, claims: &[Claim]) -> Vec<usize> {
     let weights = claims.iter().map(|claim| claim.weight).sum::<usize>().max(1);
     let mut shares = Vec::from_iter(claims.iter().map(|claim| total * claim.weight / weights));
@@ -50,7 +53,9 @@ fn divide(total: usize, claims: &[Claim]) -> Vec<usize> {
     let mut rounded = Vec::from_iter(
         shares.iter_mut().zip(claims).filter(|(_, claim)| !(total * claim.weight).is_multiple_of(weights)),
     );
-    rounded.sort_by_key(|(share, claim)| (claim.held <= **share, Reverse(total * claim.weight % weights)));
+    rounded.sort_by_key(|(share, claim)| {
+        (claim.held <= **share, claim.held + claim.warm <= **share, Reverse(total * claim.weight % weights))
+    });
     rounded.into_iter().take(left).for_each(|(share, _)| *share += 1);
     shares
 }
@@ -62,11 +67,16 @@ fn seats<'a>(candidates: &'a [Candidate<'a>], tasks: usize) -> Vec<Vec<(usize, S
         processes.entry(candidate.process).or_default().push((index, candidate));
     }
 
-    let of_member =
-        |(_, member): &(usize, &Candidate<'_>)| Claim { weight: 1, held: member.before.active.len() };
+    let owned = BTreeSet::from_iter(candidates.iter().flat_map(|member| &member.before.active));
+    let of_member = |(_, member): &(usize, &Candidate<'_>)| Claim {
+        weight: 1,
+        held: member.before.active.len(),
+        warm: member.before.standby.iter().filter(|task| !owned.contains(task)).count(),
+    };
     let of_process = |members: &Vec<_>| Claim {
         weight: members.len(),
         held: members.iter().map(|member| of_member(member).held).sum(),
+        warm: members.iter().map(|member| of_member(member).warm).sum(),
     };
     let shares = divide(tasks, &Vec::from_iter(processes.values().map(of_process)));
 
