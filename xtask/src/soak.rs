@@ -60,6 +60,7 @@ const SUITES: &[RandomSuite] = &[
     suite("lake-values", Slice::Clients("lake random:")),
     suite("import-kills", Slice::Clients("imports: kills")),
     suite("mirror-kills", Slice::Clients("mirrors: kills")),
+    suite("newer-groups", Slice::Clients("streams: random requests")),
     suite("share-kills", Slice::Clients("share groups: kills")),
     suite("glue-kills", Slice::Clients("glue: owners")),
     suite("schemas", Slice::Clients("random Avro and Protobuf")),
