@@ -42,7 +42,16 @@ impl Batches {
     }
 
     /// Calls `each` for all records except transaction markers. Returns the offsets that the batches cover.
-    pub fn visit(&self, mut each: impl FnMut(Seen<'_>)) -> Result<Range<i64>, String> {
+    pub fn visit(&self, each: impl FnMut(Seen<'_>)) -> Result<Range<i64>, String> {
+        self.visit_or(each, Err)
+    }
+
+    /// As `visit`, but it goes on after a batch that cannot be read, unless `unreadable` fails.
+    pub fn visit_or(
+        &self,
+        mut each: impl FnMut(Seen<'_>),
+        unreadable: impl Fn(String) -> Result<(), String>,
+    ) -> Result<Range<i64>, String> {
         let chunk = &self.chunk;
         if chunk.bytes.is_empty() {
             return Ok(self.asked.clone());
@@ -61,27 +70,38 @@ impl Batches {
                 continue;
             }
 
-            let unreadable = |why: String| format!("the batch at offset {}: {why}", h.base_offset);
-            let body = batch.get(HEADER_LEN..).unwrap_or_default();
-            let records = Codec::from_bits(h.codec_bits()).and_then(|codec| match codec {
-                Codec::None => Ok(Cow::Borrowed(body)),
-                codec => codec.decompress(body, DECOMPRESSED_MAX).map(Cow::Owned),
-            });
-            let records = records.map_err(|e| unreadable(e.to_string()))?;
-
-            for record in RecordIter::new(&records, h.records_count) {
-                let record = record.map_err(|e| unreadable(e.to_string()))?;
-                let timestamp = match h.is_log_append_time() {
-                    true => h.max_timestamp,
-                    false => h.base_timestamp.wrapping_add(record.timestamp_delta),
-                };
-                let offset = h.base_offset + i64::from(record.offset_delta);
-                let append_ms = append_ms.unwrap_or(timestamp);
-                each(Seen { offset, timestamp, append_ms, record, batch: &h, chunk });
-            }
+            let visited = visit_batch(chunk, &h, batch, append_ms, &mut each);
+            visited.or_else(|why| unreadable(format!("the batch at offset {}: {why}", h.base_offset)))?;
         }
         Ok(covered)
     }
+}
+
+fn visit_batch(
+    chunk: &Chunk,
+    h: &BatchHeader,
+    batch: &[u8],
+    append_ms: Option<i64>,
+    each: &mut impl FnMut(Seen<'_>),
+) -> Result<(), String> {
+    let body = batch.get(HEADER_LEN..).unwrap_or_default();
+    let records = Codec::from_bits(h.codec_bits()).and_then(|codec| match codec {
+        Codec::None => Ok(Cow::Borrowed(body)),
+        codec => codec.decompress(body, DECOMPRESSED_MAX).map(Cow::Owned),
+    });
+    let records = records.map_err(|e| e.to_string())?;
+
+    for record in RecordIter::new(&records, h.records_count) {
+        let record = record.map_err(|e| e.to_string())?;
+        let timestamp = match h.is_log_append_time() {
+            true => h.max_timestamp,
+            false => h.base_timestamp.wrapping_add(record.timestamp_delta),
+        };
+        let offset = h.base_offset + i64::from(record.offset_delta);
+        let append_ms = append_ms.unwrap_or(timestamp);
+        each(Seen { offset, timestamp, append_ms, record, batch: h, chunk });
+    }
+    Ok(())
 }
 
 /// Where a partition's batches come from.

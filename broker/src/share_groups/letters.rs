@@ -141,7 +141,7 @@ impl Letters<'_> {
         self.open.pop_front_if(|run| run.offsets.is_empty());
     }
 
-    /// Adds the letters of offsets below `end` without their records, which compaction has removed.
+    /// Adds the letters of offsets below `end` without their records, which compaction has removed or which cannot be read.
     fn add_bare(&mut self, end: i64) {
         while self.next().is_some_and(|next| next < end) {
             self.add(None);
@@ -159,12 +159,14 @@ impl Letters<'_> {
 
         let batches =
             source.read(first..source.end, BATCH_BYTES as u32, broker.clock.mono_ms() + READ_WAIT_MS).await?;
-        let covered = batches.visit(|seen| {
+        let copy = |seen: Seen<'_>| {
             self.add_bare(seen.offset);
             if self.next() == Some(seen.offset) {
                 self.add(Some(&seen));
             }
-        })?;
+        };
+        // Producers' compressed batches are stored unchecked, and one that cannot be read would hold the group for ever.
+        let covered = batches.visit_or(copy, |_| Ok(()))?;
         self.add_bare(covered.end);
         Ok(())
     }

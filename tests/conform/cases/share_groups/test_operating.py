@@ -71,6 +71,25 @@ def test_letters(context: Context) -> None:
         has(fetched(broker, "/metrics"), 'lipno_dead_letters_total{topic="dlq.copying"} 3')
 
 
+@pytest.mark.case("share groups: a record that the broker cannot decompress gets a dead letter without a copy")
+def test_unreadable(context: Context) -> None:
+    with Broker(context.binary, context.work / "broker", ["lake.mode=off"]) as broker:
+        queues = Queues(context, broker)
+        queues.create("jobs")
+        queues.create("dlq.jobs", **TAKES_LETTERS)
+        queues.configure("g", errors_deadletterqueue_topic_name="dlq.jobs", errors_deadletterqueue_copy_record_enable="true")
+        queues.send("jobs", ["reject before"])
+        # It shrinks to less than a thousandth, which the broker does not unpack.
+        producer = queues.producer(message_max_bytes=9_000_000, compression_type="zstd")
+        producer.produce("jobs", "reject " + "x" * 3_000_000)
+        assert producer.flush(60) == 0
+        queues.send("jobs", ["reject after"])
+
+        with queues.member(LIBRDKAFKA, "g", "jobs") as member:
+            work(member, 3, as_written)
+        assert [letter["value"] for letter in letters(queues, "dlq.jobs", 3)] == ["reject before", None, "reject after"]
+
+
 @pytest.mark.case("share groups: dead letters wait for their topic and show in the status, unless their group is deleted")
 def test_waiting_letters(context: Context, broker: Broker) -> None:
     queues = Queues(context, broker)
