@@ -78,6 +78,7 @@ pub const SECURED: &[Deviation] = &[
         r#"is Text("0"), not Text("3")"#,
         "auto-created topics in Metadata",
     ),
+    of("ShareFetch", "at the end", r#"is Text("[100]"), not Text("[-1]")"#, "a fetch of an unknown topic id"),
     of("SaslAuthenticate", "two handshakes", "Lipno closes", "another request in the middle of a login"),
     of(
         "SaslAuthenticate",
