@@ -183,6 +183,9 @@ impl Encoder<'_> {
             }
             Names::Longest => padded(i16::MAX as usize),
             Names::Unknown => padded(TOPIC_NAME_MAX),
+            // The known groups are classic ones, and must stay so.
+            _ if f.name == "GroupId" && self.shape.api.key == 88 => "shop-streams".into(),
+            _ if f.name == "GroupId" && self.shape.api.key >= 76 => format!("shop-share-{n}"),
             // With a member's id, no request would get as far as the group.
             _ if ["MemberId", "GroupInstanceId"].contains(&f.name.as_str())
                 && self.shape.list != ["Members"] =>
