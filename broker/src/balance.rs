@@ -33,6 +33,8 @@ pub struct BalanceStatus {
     /// `all`, `leaders` or `off`.
     pub mode: String,
     pub resting: Option<String>,
+    /// The brokers whose disks are too full to be evened out to.
+    pub crowded: Vec<i32>,
     /// Empty while balancing is off.
     pub brokers: Vec<BrokerBalance>,
     /// The latest of this controller, the newest last.

@@ -11,6 +11,7 @@ pub(super) fn read(r: &Reader<'_>) -> Result<BalanceConfig, ConfigError> {
         patience_ms: r.number("cluster.rebalance.patience.ms")?,
         dead_ms: r.number("cluster.rebalance.dead.ms")?,
         bytes_gap_min: r.number("cluster.rebalance.min.bytes")?,
+        full_percent: r.number("cluster.rebalance.full.percent")?,
         moves_placed: r.flag("cluster.rebalance.assigned.enable")?,
     })
 }

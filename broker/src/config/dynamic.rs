@@ -22,6 +22,7 @@ const OWN: &[&str] = &[
     "cluster.rebalance",
     "cluster.rebalance.assigned.enable",
     "cluster.rebalance.dead.ms",
+    "cluster.rebalance.full.percent",
     "cluster.rebalance.min.bytes",
     "cluster.rebalance.patience.ms",
     "log.cleaner.backoff.ms",

@@ -24,6 +24,12 @@ fn text(status: &BalanceStatus) -> String {
         }
     };
 
+    for id in status.crowded.iter().filter(|_| status.mode == "all") {
+        text += &format!(
+            "Broker {id} is not filled, because its disk is near cluster.rebalance.full.percent, or above it.\n"
+        );
+    }
+
     let broker = |one: &BrokerBalance| {
         let disk = one.disk_percent.map_or_else(|| "-".into(), |percent| format!("{percent} %"));
         vec![

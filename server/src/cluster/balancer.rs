@@ -124,7 +124,7 @@ async fn step(broker: &Arc<Broker>, mut balancer: Balancer) -> Balancer {
         );
         (balancer, look)
     });
-    let Ok((mut balancer, Look { mut moves, brokers, resting })) = planned.await else {
+    let Ok((mut balancer, Look { mut moves, brokers, resting, crowded })) = planned.await else {
         return Balancer::default();
     };
 
@@ -140,6 +140,7 @@ async fn step(broker: &Arc<Broker>, mut balancer: Balancer) -> Balancer {
 
     let mut status = broker.balance.lock();
     status.resting = resting;
+    status.crowded = crowded.iter().map(|id| id.0).collect();
     status.brokers = Vec::from_iter(brokers.into_iter().map(|(id, load)| BrokerBalance {
         id: id.0,
         replicas: load.replicas,

@@ -2,7 +2,7 @@
 
 use super::Allowed::{OneOf, Range};
 use super::Definition;
-use super::kinds::{MAX, flag, long, word};
+use super::kinds::{MAX, flag, int, long, word};
 use crate::limits::INTERVAL_MS_MAX;
 
 pub(super) static BALANCE: &[Definition] = &[
@@ -23,6 +23,12 @@ pub(super) static BALANCE: &[Definition] = &[
         "900000",
         Range(1_000, INTERVAL_MS_MAX),
         "How long a broker is away before its replicas are made again on others.",
+    ),
+    int(
+        "cluster.rebalance.full.percent",
+        "80",
+        Range(20, 100),
+        "Replicas leave a disk that is so full, until it has ten points less. Evening out fills no disk beyond that lower mark.",
     ),
     long(
         "cluster.rebalance.min.bytes",

@@ -46,6 +46,7 @@ impl World {
                 patience_ms: 10 * MINUTE_MS,
                 dead_ms: 15 * MINUTE_MS,
                 bytes_gap_min: GIB,
+                full_percent: 80,
                 moves_placed: false,
             },
             now_ms: 0,
@@ -298,6 +299,8 @@ fn a_dead_brokers_replicas_are_made_again_after_a_quarter_of_an_hour() {
     [[1, 2, 3], [2, 3, 4], [3, 4, 1], [4, 1, 2]]
         .iter()
         .for_each(|brokers| _ = world.create(brokers, uneven_sizes(6)));
+    // Nothing else would move to such disks.
+    world.foreign_bytes = (1..=4).map(|id| (BrokerId(id), 760 * GIB)).collect();
     world.run(1);
     apply(&mut world.image, &Command::FenceBroker { id: BrokerId(2), epoch: 0 });
     assert_eq!(world.image.brokers[&BrokerId(2)].state, BrokerState::Fenced);

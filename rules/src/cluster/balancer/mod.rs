@@ -1,7 +1,7 @@
 //! Balances a cluster by itself: by racks, dead brokers, full disks, the leaders' traffic, bytes and counts, in this order.
 //!
 //! Invariants:
-//! - A move narrows the gap that it is made for, and leaves its target's disk below `FULL`, counting the moves under way.
+//! - A move narrows the gap that it is made for, and does not fill its target's disk, counting the moves under way.
 //! - Evening out begins further from the mean than it ends, and a partition then rests, so nothing moves to and fro.
 //! - Nothing is evened out while a broker has not reported, or while moves of others run.
 //!
@@ -24,9 +24,6 @@ use wrong::Rule;
 /// A broker that is so far off its share is evened out, until all are as near as `EVEN`.
 const UNEVEN: f64 = 0.2;
 const EVEN: f64 = 0.1;
-/// A disk that is so full is relieved, down to `ROOMY`.
-const FULL: f64 = 0.8;
-const ROOMY: f64 = 0.7;
 /// Smaller gaps are not worth a move.
 const TRAFFIC_GAP_MIN: f64 = (1 << 20) as f64;
 const COUNT_GAP_MIN: f64 = 10.0;
@@ -60,11 +57,27 @@ pub struct BalanceConfig {
     pub patience_ms: i64,
     pub dead_ms: i64,
     pub bytes_gap_min: u64,
+    pub full_percent: u8,
     /// Whether topics move that an operator has placed.
     pub moves_placed: bool,
 }
 
+/// How full a disk may be, as parts of 1.
+#[derive(Clone, Copy, Debug)]
+struct DiskLimits {
+    /// A full disk is relieved down to this, and evening out fills none beyond it.
+    roomy: f64,
+    full: f64,
+    /// For the replicas of a dead broker, because a missing copy is the greater danger.
+    last: f64,
+}
+
 impl BalanceConfig {
+    fn disk_limits(&self) -> DiskLimits {
+        let full = f64::from(self.full_percent) / 100.0;
+        DiskLimits { roomy: full - 0.1, full, last: full.midpoint(1.0) }
+    }
+
     pub fn mode(&self, image: &Image) -> Mode {
         self.mode.unwrap_or(if image.balances { Mode::All } else { Mode::Off })
     }
@@ -101,6 +114,8 @@ pub struct Look {
     pub brokers: BTreeMap<BrokerId, BrokerLoad>,
     /// Why nothing is evened out now.
     pub resting: Option<String>,
+    /// The brokers whose disks are too full to be evened out to.
+    pub crowded: Vec<BrokerId>,
 }
 
 #[derive(Debug, Default)]
@@ -188,7 +203,7 @@ impl Balancer {
 
         let mode = config.mode(image);
         let resting = self.why_resting(image, reports, &dead);
-        let mut plan = Plan::of(self, image, reports, has_table, config.moves_placed);
+        let mut plan = Plan::of(self, image, reports, has_table, config);
         if mode == Mode::All {
             plan.remake(&dead);
             self.relieve_disks(&mut plan);
@@ -205,7 +220,7 @@ impl Balancer {
 
     fn relieve_disks(&mut self, plan: &mut Plan) {
         let is_pressed = |(id, load): &(&BrokerId, &BrokerLoad)| {
-            load.fullness() > if self.full.contains(id) { ROOMY } else { FULL }
+            load.fullness() > if self.full.contains(id) { plan.limits.roomy } else { plan.limits.full }
         };
         self.full = plan.brokers.iter().filter(is_pressed).map(|(id, _)| *id).collect();
         self.full.iter().for_each(|id| plan.relieve(*id));

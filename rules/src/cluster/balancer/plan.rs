@@ -6,7 +6,7 @@
 //! - A partition that is moving counts where it goes.
 
 use super::loads::{LoadReport, Weight};
-use super::{Balancer, EVEN, FULL, Look, ROOMY};
+use super::{BalanceConfig, Balancer, DiskLimits, EVEN, Look};
 use crate::cluster::moves::HasTable;
 use metadata::lake::owners;
 use metadata::{Duty, Image, Reassignment};
@@ -162,6 +162,7 @@ impl Slot {
 
 pub(super) struct Plan {
     pub brokers: BTreeMap<BrokerId, BrokerLoad>,
+    pub limits: DiskLimits,
     /// The largest first.
     slots: Vec<Slot>,
     moves: Vec<PlannedMove>,
@@ -177,7 +178,7 @@ impl Plan {
         image: &Image,
         reports: &BTreeMap<BrokerId, LoadReport>,
         has_table: HasTable<'_>,
-        moves_placed: bool,
+        config: &BalanceConfig,
     ) -> Plan {
         let load = |(id, broker): (&BrokerId, &metadata::Broker)| {
             let guessed = reports.values().next().filter(|_| wrong::is(Rule::MissingReportIsEmpty));
@@ -194,6 +195,7 @@ impl Plan {
         let brokers = image.brokers.iter().map(load).collect();
         let mut plan = Plan {
             brokers,
+            limits: config.disk_limits(),
             slots: Vec::new(),
             moves: Vec::new(),
             has_moves_under_way: balancer.is_busy(),
@@ -214,7 +216,7 @@ impl Plan {
                     pinned,
                     can_move: partition.led_by().is_some() && !topic.is_closed(),
                     is_calm: partition.moving.is_none() && partition.isr.len() == partition.replicas.len(),
-                    is_free: moves_placed || !image.placed.contains_key(&topic.id),
+                    is_free: config.moves_placed || !image.placed.contains_key(&topic.id),
                     copy_rests: balancer.copied_ms.contains_key(&id),
                     lead_rests: balancer.led_ms.contains_key(&id),
                 };
@@ -260,7 +262,9 @@ impl Plan {
     }
 
     pub fn into_look(self) -> Look {
-        Look { moves: self.moves, brokers: self.brokers, resting: None }
+        let crowded =
+            self.open().filter(|(_, load)| load.fullness() >= self.limits.roomy).map(|(id, _)| id).collect();
+        Look { moves: self.moves, brokers: self.brokers, resting: None, crowded }
     }
 
     pub fn is_at_rest(&self) -> bool {
@@ -282,12 +286,12 @@ impl Plan {
         self.in_rack(slot, from, to) <= self.in_rack(slot, from, from) || wrong::is(Rule::BalancerGivesUpRack)
     }
 
-    fn may_take(&self, slot: &Slot, to: BrokerId) -> bool {
+    fn may_take(&self, slot: &Slot, to: BrokerId, fullness: f64) -> bool {
         !slot.replicas.contains(&to)
             && self
                 .brokers
                 .get(&to)
-                .is_some_and(|load| load.is_open && load.has_room(slot.weight.bytes, FULL))
+                .is_some_and(|load| load.is_open && load.has_room(slot.weight.bytes, fullness))
     }
 
     fn has_turn(&self, slot: &Slot, id: BrokerId) -> bool {
@@ -295,7 +299,7 @@ impl Plan {
     }
 
     /// The best broker to take over the replica on `from`.
-    fn heir(&self, slot: &Slot, from: BrokerId) -> Option<BrokerId> {
+    fn heir(&self, slot: &Slot, from: BrokerId, fullness: f64) -> Option<BrokerId> {
         let fill = |load: &BrokerLoad| {
             if slot.weight.bytes < SMALL_BYTES {
                 load.replicas as f64
@@ -303,7 +307,7 @@ impl Plan {
                 load.bytes as f64 / load.disk_bytes as f64
             }
         };
-        let able = self.open().filter(|(id, _)| self.may_take(slot, *id));
+        let able = self.open().filter(|(id, _)| self.may_take(slot, *id, fullness));
         let ranked = able.map(|(id, load)| (self.in_rack(slot, from, id), fill(load), id));
         ranked.min_by(|left, right| left.0.cmp(&right.0).then(left.1.total_cmp(&right.1))).map(|(.., id)| id)
     }
@@ -368,7 +372,11 @@ impl Plan {
         let pick = |plan: &Plan, slot: &Slot| {
             let from =
                 slot.replicas.iter().copied().find(|id| dead.contains(id) && slot.pinned != Some(*id))?;
-            Some((from, plan.heir(slot, from)?))
+            Some((
+                from,
+                plan.heir(slot, from, plan.limits.full)
+                    .or_else(|| plan.heir(slot, from, plan.limits.last))?,
+            ))
         };
         if !dead.is_empty() {
             self.offer(Why::DeadBroker, pick, |_, from| {
@@ -380,15 +388,17 @@ impl Plan {
     /// Takes replicas from a full disk, the largest first, to disks that have more room even with them.
     pub fn relieve(&mut self, from: BrokerId) {
         let pick = |plan: &Plan, slot: &Slot| {
-            let giver = plan.brokers.get(&from).filter(|giver| giver.is_open && giver.fullness() > ROOMY)?;
+            let giver = plan
+                .brokers
+                .get(&from)
+                .filter(|giver| giver.is_open && giver.fullness() > plan.limits.roomy)?;
             let bytes =
                 Some(slot.weight.bytes).filter(|bytes| *bytes >= SMALL_BYTES && slot.may_give(from))?;
             let after = giver.used_bytes.saturating_sub(bytes) as f64 / giver.disk_bytes as f64;
 
-            let able = plan.open().filter(|(id, load)| {
-                plan.may_take(slot, *id)
+            let able = plan.open().filter(|(id, _)| {
+                plan.may_take(slot, *id, after.clamp(plan.limits.roomy, plan.limits.full))
                     && plan.keeps_racks(slot, from, *id)
-                    && load.has_room(bytes, after.max(ROOMY))
             });
             Some((from, able.min_by(|left, right| left.1.fullness().total_cmp(&right.1.fullness()))?.0))
         };
@@ -407,7 +417,7 @@ impl Plan {
             .copied()
             .filter(|from| slot.is_free && self.in_rack(slot, *from, *from) > 0);
         crowded.filter(|from| slot.may_give(*from)).find_map(|from| {
-            let to = self.heir(slot, from)?;
+            let to = self.heir(slot, from, self.limits.full)?;
             (self.in_rack(slot, from, to) < self.in_rack(slot, from, from)).then_some((from, to))
         })
     }
@@ -480,13 +490,9 @@ impl Plan {
             }
             _ => {
                 let is_between = slot.may_give(giver.id)
-                    && self.may_take(slot, taker.id)
+                    && self.may_take(slot, taker.id, self.limits.roomy)
                     && self.keeps_racks(slot, giver.id, taker.id);
-                // A disk that was relieved must not be filled again.
-                let has_room = self.brokers.get(&taker.id).is_some_and(|load| {
-                    load.has_room(slot.weight.bytes, ROOMY) || slot.weight.bytes < SMALL_BYTES
-                });
-                is_between && has_room && (measure == Measure::Bytes || keeps_bytes_even(slot))
+                is_between && (measure == Measure::Bytes || keeps_bytes_even(slot))
             }
         };
 

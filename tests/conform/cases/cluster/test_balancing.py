@@ -16,7 +16,8 @@ from cases.support.matrix import PARTITIONS, create, numbered, say
 from cases.support.progress import Progress, check_numbers
 from cases.support.variants import of_client
 
-SETTINGS = ["lake.mode=off", "cluster.rebalance.patience.ms=4000"]
+# All brokers are on one disk, which other programs may have filled.
+SETTINGS = ["lake.mode=off", "cluster.rebalance.patience.ms=4000", "cluster.rebalance.full.percent=100"]
 # The partitions of `sized` have so many values each.
 SIZES = [1 + index * 37 % 100 for index in range(40)]
 VALUE = random.Random(1).randbytes(20_000)
