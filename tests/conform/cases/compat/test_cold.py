@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from cases.compat import compat_cold_world as world
-from cases.compat import compat_mirror
+from cases.compat import compat_groups, compat_mirror
 from cases.compat.compat_cold_world import czech_files
 from cases.support import compat, compat_world, engines, sql
 from cases.support.broker import Broker
@@ -26,6 +26,7 @@ from cases.support.topics import alter, send, wait_for_lake
 WITHOUT_REPAIR = ("b4b8c98a",)
 WITHOUT_MERGING = (*WITHOUT_REPAIR, "64d66610")
 WITHOUT_MIRROR = (*WITHOUT_MERGING, "3adadc2b", "22652bc9")
+WITHOUT_GROUPS = (*WITHOUT_MIRROR, "e25f3b9b")
 NEXT_TRIP = {**world.TRIPS[1], "n": 6001, "country": "CZ"}
 
 
@@ -170,6 +171,8 @@ IS_RESTORED = {"go on": False, "come back from its saves": True}
 def test_tables(context: Context, name: str, how: str) -> None:
     is_restored = IS_RESTORED[how]
     with started(context, name, is_restored) as broker:
+        if name not in WITHOUT_GROUPS:
+            compat_groups.check(context, broker, is_restored)
         if isinstance(broker, Restored):
             check_restored(broker)
         if name not in WITHOUT_REPAIR:

@@ -19,7 +19,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from cases.compat import compat_cold_world as cold_world
-from cases.compat import compat_mirror
+from cases.compat import compat_groups, compat_mirror
 from cases.compat.compat_cold_world import czech_files
 from cases.support import compat_world as world
 from cases.support import private_tmp, sql
@@ -197,10 +197,13 @@ def make_with_saves(binary: Path, root: Path, settings: list[str]) -> None:
         write_cold_tables(broker)
         write_merged(broker)
         write_views(broker)
+        values = {"binary": binary, "work": broker.folder, "lake": lake, "full": False}
+        context = Context(values | {"bootstrap": broker.bootstrap, "http": broker.http})
         if has_command(binary, "mirror", "add"):
-            values = {"binary": binary, "work": broker.folder, "lake": lake, "full": False}
-            compat_mirror.write(Context(values | {"bootstrap": broker.bootstrap, "http": broker.http}), broker, root)
+            compat_mirror.write(context, broker, root)
         write(broker, 1)
+        if has_command(binary, "quota", "set"):
+            compat_groups.write(context, broker)
         producer = transactions(broker)
         wait_for_rows(broker)
         wait_for_save(binary, lake)
