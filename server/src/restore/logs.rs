@@ -208,7 +208,7 @@ impl Logs<'_> {
                 Some(read) => {
                     let key = RecordKey::ShareState(Place { topic: read.id.0, partition: *partition });
                     let value = Some(RecordValue::ShareState(ShareState::starting_at(*offset)));
-                    journal_records::record(group, &Record { key, value })
+                    journal_records::record(group, &Record { key, value }).map_err(|why| why.to_string())?
                 }
                 None => records::offset(group, name, *partition, Some(&committed)),
             };

@@ -22,11 +22,10 @@ const TOPOLOGY: i16 = 10_004;
 const STREAMS_MEMBER: i16 = 10_005;
 const VERSION: [u8; 2] = [0, 0];
 
-fn json(value: &impl Serialize) -> Bytes {
+fn json(value: &impl Serialize) -> serde_json::Result<Bytes> {
     let mut bytes = VERSION.to_vec();
-    // These values have no map with keys that JSON refuses, and writing to memory cannot fail.
-    let _ = serde_json::to_writer(&mut bytes, value);
-    bytes.into()
+    serde_json::to_writer(&mut bytes, value)?;
+    Ok(bytes.into())
 }
 
 fn of_json<V: DeserializeOwned>(bytes: &Bytes) -> Result<V, DecodeError> {
@@ -35,7 +34,7 @@ fn of_json<V: DeserializeOwned>(bytes: &Bytes) -> Result<V, DecodeError> {
     serde_json::from_slice(text).map_err(|_| DecodeError::BadLength)
 }
 
-pub fn record(group: &str, record: &Record) -> KeyValue {
+pub fn record(group: &str, record: &Record) -> serde_json::Result<KeyValue> {
     let group_id = || Str::from(group);
     let of_group = |kind| versioned(kind, &ShareGroupMetadataKey { group_id: group_id() }, 0);
     let of_member = |kind, id: &String| {
@@ -43,7 +42,7 @@ pub fn record(group: &str, record: &Record) -> KeyValue {
     };
 
     let key = match &record.key {
-        RecordKey::Classic => return super::records::group(group, None),
+        RecordKey::Classic => return Ok(super::records::group(group, None)),
         RecordKey::ShareGroup => of_group(SHARE_GROUP),
         RecordKey::ShareMember(id) => of_member(SHARE_MEMBER, id),
         RecordKey::ShareState(Place { topic, partition }) => versioned(
@@ -58,11 +57,11 @@ pub fn record(group: &str, record: &Record) -> KeyValue {
     let value = record.value.as_ref().map(|value| match value {
         RecordValue::Epochs(epochs) => json(epochs),
         RecordValue::ShareMember(member) => json(member),
-        RecordValue::ShareState(state) => versioned(0, &state.snapshot(), 0),
+        RecordValue::ShareState(state) => Ok(versioned(0, &state.snapshot(), 0)),
         RecordValue::Topology(topology) => json(&**topology),
         RecordValue::StreamsMember(member) => json(member),
     });
-    KeyValue { key, value }
+    Ok(KeyValue { key, value: value.transpose()? })
 }
 
 /// The group and the record; `None` for a key of another type. `key` stands after the type.

@@ -174,16 +174,16 @@ fn persist(v: &GroupMetadataValue) -> Persist {
 }
 
 /// A record's form in the log; `None` for a kind that is not ours to write.
-fn encode(entry: &Entry) -> Option<KeyValue> {
-    match entry {
+fn encode(entry: &Entry) -> serde_json::Result<Option<KeyValue>> {
+    Ok(match entry {
         Entry::Offset { group, topic, partition, offset: o } => {
             Some(offset(group, topic, *partition, o.as_ref()))
         }
         Entry::Group { group: name, state } => Some(group(name, state.as_ref())),
         Entry::Consumer { group, change } => Some(consumer_records::record(group, change)),
-        Entry::Journaled { group, record } => Some(journal_records::record(group, record)),
+        Entry::Journaled { group, record } => Some(journal_records::record(group, record)?),
         Entry::Other => None,
-    }
+    })
 }
 
 /// The records as one batch, of a producer's transaction if it is part of one.
@@ -196,7 +196,8 @@ pub fn batch(
     if let Some((id, epoch)) = producer {
         b = b.producer(id, epoch, -1).transactional();
     }
-    for kv in entries.iter().filter_map(encode) {
+    for entry in entries {
+        let Some(kv) = encode(entry).map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)? else { continue };
         b.push(NewRecord { timestamp: now_ms, key: Some(&kv.key), value: kv.value.as_deref(), headers: &[] });
     }
     // What could not be read back at the next start must not be written.

@@ -432,7 +432,7 @@ fn an_old_connection_leaves_the_new_session_open() {
 
 fn read_back(entry: Entry) -> Entry {
     let Entry::Journaled { group, record } = entry else { panic!("{entry:?}") };
-    let pair = journal_records::record(&group, &record);
+    let pair = journal_records::record(&group, &record).unwrap();
     let read = records::parse(&pair.key, pair.value.as_ref()).unwrap();
     assert!(matches!(&read, Entry::Journaled { record: same, .. } if *same == record), "{record:?}");
     read

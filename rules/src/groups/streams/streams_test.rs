@@ -268,7 +268,7 @@ impl World {
                 Effect::Append { number, entries, .. } => {
                     for entry in entries {
                         if let Entry::Journaled { group, record } = entry {
-                            let stored = journal_records::record(&group, &record);
+                            let stored = journal_records::record(&group, &record).unwrap();
                             self.log.insert(stored.key, stored.value);
                         }
                     }
