@@ -67,7 +67,9 @@ def check_sized(broker: Broker) -> None:
 
 
 @pytest.mark.case("balancing: a fourth broker gets its share by itself, under the load of {client}")
-@pytest.mark.parametrize("client", [of_client("confluent-kafka"), of_client("java-4", full=True), of_client("franz-go", full=True)])
+@pytest.mark.parametrize(
+    "client", [of_client("confluent-kafka"), of_client("java-4", full=True), of_client("franz-go", full=True)]
+)
 @pytest.mark.limit(240)
 def test_fourth_broker(context: Context, client: str) -> None:
     with Cluster(context.binary, context.work, SETTINGS) as cluster:
@@ -110,7 +112,9 @@ def test_dead_broker(context: Context) -> None:
 
         set_for_all(cluster, "cluster.rebalance", "all")
         cluster.brokers[2].kill()
-        wait_for(lambda: f"no replica on broker 3: {holders(first)}", lambda: all(set(ids) == {1, 2, 4} for ids in holders(first)), 120)
+        wait_for(
+            lambda: f"no replica on broker 3: {holders(first)}", lambda: all(set(ids) == {1, 2, 4} for ids in holders(first)), 120
+        )
         moves = cluster.command("balance")["moves"]
         assert any(move["goal"] == "dead_broker" and move["from"] == 3 for move in moves), moves
         check_sized(cluster.brokers[3])
