@@ -310,6 +310,11 @@ fn a_dead_brokers_replicas_are_made_again_after_a_quarter_of_an_hour() {
     world.run(HOUR);
     assert_eq!(world.reasons(), ["dead_broker"].into());
     assert_eq!([1, 2, 3, 4].map(|broker| world.held(broker).count()), [24, 0, 24, 24]);
+
+    world.foreign_bytes.clear();
+    apply(&mut world.image, &Command::UnfenceBroker { id: BrokerId(2), epoch: 0 });
+    world.run(HOUR);
+    assert!(world.held(2).count() > 12, "it has returned");
 }
 
 #[test]

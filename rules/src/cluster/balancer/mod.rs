@@ -148,8 +148,12 @@ impl Balancer {
             image.partition(one.change.partition).is_some_and(|now| now.target() == one.change.to)
         });
         for one in moves {
-            let moved_ms = if one.why == Why::Traffic { &mut self.led_ms } else { &mut self.copied_ms };
-            moved_ms.insert(one.change.partition, now_ms);
+            match one.why {
+                // A repair lets no partition rest, so that the broker is filled again when it returns.
+                Why::DeadBroker => None,
+                Why::Traffic => self.led_ms.insert(one.change.partition, now_ms),
+                _ => self.copied_ms.insert(one.change.partition, now_ms),
+            };
             self.under_way.insert(one.change.partition, one.change.to.clone());
         }
     }

@@ -1,6 +1,8 @@
 """A cluster that balances itself under load: a fourth broker is filled, and a dead broker's replicas are made again."""
 
 import random
+import re
+from typing import NamedTuple
 
 import pytest
 from confluent_kafka import Producer
@@ -61,6 +63,24 @@ def is_even(cluster: Cluster) -> bool:
     return is_at_rest and all(0.85 <= share <= 1.15 for share in shares(cluster))
 
 
+class Copy(NamedTuple):
+    partition: int
+    why: str
+
+
+def copies(cluster: Cluster) -> list[Copy]:
+    """Of `sized`. They are taken from the logs, because a controller's own list ends with its term."""
+    logs = "".join(broker.log_text() for broker in cluster.brokers)
+    found = re.findall(r"balancer: a replica of sized-(\d+) moves from broker \d to \d, because (.*)", logs)
+    return [Copy(int(partition), why) for partition, why in found]
+
+
+def stop_balancing(cluster: Cluster) -> None:
+    set_for_all(cluster, "cluster.rebalance", "off")
+    wait_for("the moves to end", lambda: all(len(ids) == 3 for ids in holders(cluster.brokers[0])))
+    cluster.wait_whole()
+
+
 def check_sized(broker: Broker) -> None:
     found = [int(key) for key, value in programs.read(broker.bootstrap, "sized", len(SIZES)) if value == VALUE]
     assert [found.count(partition) for partition in range(len(SIZES))] == SIZES
@@ -88,13 +108,15 @@ def test_fourth_broker(context: Context, client: str) -> None:
             progress.reach(feed.count)
             producer.leave()
 
+        assert cluster.command("balance")["mode"] == "all"
+        stop_balancing(cluster)
         check_numbers(cluster, "live", feed.count)
         check_sized(cluster.brokers[3])
-        moves = cluster.command("balance")["moves"]
-        assert all("of its share" in move["why"] for move in moves), moves
+        moves = copies(cluster)
+        assert all("of its share" in move.why for move in moves), moves
 
         # No byte can reach the new broker without being copied once.
-        copied = sum(SIZES[move["partition"]] for move in moves if move["topic"] == "sized" and move["goal"] != "traffic")
+        copied = sum(SIZES[move.partition] for move in moves)
         least = sum(size for size, ids in zip(SIZES, holders(cluster.brokers[0]), strict=True) if 4 in ids)
         assert 0 < copied <= 1.5 * least, moves
         context.note(f"shares {shares(cluster)}; {copied / least:.2f}x the least bytes, in {len(moves)} moves")
@@ -115,6 +137,9 @@ def test_dead_broker(context: Context) -> None:
         wait_for(
             lambda: f"no replica on broker 3: {holders(first)}", lambda: all(set(ids) == {1, 2, 4} for ids in holders(first)), 120
         )
-        moves = cluster.command("balance")["moves"]
-        assert any(move["goal"] == "dead_broker" and move["from"] == 3 for move in moves), moves
+        assert any("broker 3 has been away" in move.why for move in copies(cluster)), copies(cluster)
         check_sized(cluster.brokers[3])
+
+        cluster.brokers[2].start()
+        wait_for("the returned broker to be filled", lambda: any(3 in ids for ids in holders(first)))
+        stop_balancing(cluster)
