@@ -2,10 +2,10 @@
 //!
 //! Invariant: an address is stored in one form, however it was written.
 
+use core::net::IpAddr;
 use metadata::quota::{QuotaChange, QuotaEntity, QuotaKey, QuotaName};
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 /// A type of entity, and its name; `None` is the default.
 pub type Part<'a> = (&'a str, Option<&'a str>);

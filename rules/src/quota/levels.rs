@@ -5,9 +5,9 @@
 //! - Clients share a meter if they have the same names in the parts that the level has. So a default gives each name its own.
 
 use super::entity::ip_name;
+use core::net::IpAddr;
 use metadata::map::Map;
 use metadata::quota::{QuotaEntity, QuotaKey, QuotaName, QuotaValues};
-use std::net::IpAddr;
 use std::sync::Arc;
 use wrong::Rule;
 
