@@ -492,3 +492,9 @@ fn the_random_members_find_the_wrong_rules() {
         assert!(is_found, "{rule:?}");
     }
 }
+
+/// An endpoint would list the topic's partitions once for each time.
+#[test]
+fn a_subtopology_reads_no_topic_twice() {
+    assert!(Topology::new(0, vec![part("0", &["stream", "stream"], &[], &[], &[])]).is_err());
+}

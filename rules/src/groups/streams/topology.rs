@@ -142,6 +142,9 @@ impl Topology {
             {
                 return Err("A subtopology has no input, or a negative number of partitions.".into());
             }
+            if BTreeSet::from_iter(part.inputs()).len() < part.inputs().count() {
+                return Err("A subtopology reads one topic twice.".into());
+            }
             if part.copartitioned.iter().any(|group| part.joined(group).is_none()) {
                 return Err("A copartition group names a topic that its subtopology lacks.".into());
             }
