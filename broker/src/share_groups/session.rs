@@ -12,6 +12,8 @@ use std::sync::{Arc, Weak};
 
 /// Members name themselves with a UUID.
 const MEMBER_ID_CHARS_MAX: usize = 36;
+/// Clients open one. Otherwise a single connection could take all of the broker's.
+const SESSIONS_OF_CONNECTION_MAX: usize = 8;
 
 #[derive(Default)]
 pub(super) struct Seat {
@@ -84,6 +86,16 @@ impl Visit {
         key: SessionKey,
         turn: Turn<'_>,
     ) -> Result<Visit, Failure> {
+        let others = peer
+            .share_sessions
+            .borrow()
+            .iter()
+            .filter(|guard| !guard.seat.is_over() && guard.key != key)
+            .count();
+        if turn.epoch == OPENS && others >= SESSIONS_OF_CONNECTION_MAX {
+            return Err(protocol::ErrorCode::SHARE_SESSION_LIMIT_REACHED.into());
+        }
+
         let taken = broker.share_groups.sessions.lock().take(&key, turn, Seat::default)?;
         let seat = taken.session.seat;
         taken.replaced.iter().for_each(|replaced| replaced.end());

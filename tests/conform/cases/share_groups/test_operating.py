@@ -1,5 +1,6 @@
 """Dead letters, and what an operator has for share groups: Kafka's tool, `lipno group`, the console, metrics and restores."""
 
+import contextlib
 import json
 import urllib.request
 
@@ -8,6 +9,7 @@ from confluent_kafka import KafkaException
 
 from cases.commands.program import Lipno, consumed
 from cases.share_groups.members import LIBRDKAFKA, Queues, as_written, first_poll, values, work
+from cases.streams.wire import Wire, codes
 from cases.support import browser
 from cases.support.broker import Broker, wait_for
 from cases.support.cold import COLD, QUICK, restore, wait_released
@@ -224,3 +226,14 @@ def test_restore(context: Context) -> None:
         with Queues(context, broker).member(LIBRDKAFKA, "g", "jobs") as member:
             assert [(delivery.offset, delivery.count) for delivery in work(member, 2, as_written)] == [(2, 1), (2, 2)]
         assert starts(context, broker, "g") == [3]
+
+
+@pytest.mark.case("share groups: one connection cannot take all sessions")
+def test_sessions_of_one_connection(context: Context) -> None:
+    def opened(wire: Wire, member: int) -> list[int]:
+        return codes(wire("ShareFetch", 2, GroupId="greedy", MemberId=f"m{member}", ShareSessionEpoch=0))
+
+    with contextlib.closing(Wire(context.bootstrap)) as greedy, contextlib.closing(Wire(context.bootstrap)) as other:
+        assert [opened(greedy, member) for member in range(9)] == [[]] * 8 + [[133]]
+        assert opened(greedy, 0) == [], "a session is replaced"
+        assert opened(other, 8) == []
