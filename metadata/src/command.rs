@@ -49,7 +49,7 @@ pub enum Command {
     /// Raises the metadata level, if every registered broker supports it.
     RaiseLevel { level: u32 },
     /// Starts reassignments. Each is accepted or ignored separately; the image shows which. If an operator chose them
-    /// (`is_given`), their topics no longer gain replicas automatically, and count as placed unless only their number changes.
+    /// (`is_given`), their topics no longer gain replicas automatically, and count as placed if other brokers are named.
     MoveReplicas { moves: Vec<Reassignment>, is_given: bool },
     /// Lets a topic gain replicas once there are enough brokers, because nobody chose its replication factor.
     LetGrow { topic: TopicId },

@@ -37,12 +37,24 @@ fn is_sound(image: &Image, to: &[BrokerId]) -> bool {
     !to.is_empty() && different.len() == to.len()
 }
 
+/// Whether a target says where the partition is to be. One that cancels a move, or only adds or drops replicas, does not.
+fn places(partition: &Partition, to: &[BrokerId]) -> bool {
+    let from = partition.origin();
+    let common = to.iter().filter(|id| from.contains(id)).count();
+
+    let cancels = partition.moving.is_some() && from == to;
+    let resizes = from.len() != to.len() && common == from.len().min(to.len());
+    !cancels && !resizes
+}
+
 pub(super) fn begin(image: &mut Image, moves: &[Reassignment], is_given: bool) -> Result<Outcome, Refusal> {
     may_move(image)?;
     let mut topics = BTreeSet::new();
     for m in moves {
-        let is_as_many = image.partition(m.partition).is_some_and(|p| p.origin().len() == m.to.len());
-        if is_given && is_as_many && image.notes_placements() {
+        if is_given
+            && image.notes_placements()
+            && image.partition(m.partition).is_some_and(|p| places(p, &m.to))
+        {
             image.placed.insert(m.partition.topic, ());
         }
 

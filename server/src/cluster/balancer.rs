@@ -70,7 +70,9 @@ pub async fn report(broker: &Arc<Broker>) -> Result<LoadReport, AskError> {
     let broker = broker.clone();
     let count = move || {
         let topics = broker.topics.all().iter().filter_map(|topic| topic_load(topic)).collect();
-        LoadReport { epoch: broker.epoch, disk: disk_space(&broker), topics }
+        let is_ailing =
+            broker.replicas.dirs().iter().any(|dir| !dir.is_failed() && dir.health.trouble().is_some());
+        LoadReport { epoch: broker.epoch, disk: disk_space(&broker), is_ailing, topics }
     };
     tokio::task::spawn_blocking(count).await.map_err(AskError::refused)
 }

@@ -128,7 +128,12 @@ impl World {
         };
         let used = self.bytes(broker.0) + self.foreign_bytes.get(&broker).copied().unwrap_or(0);
         let disk = DiskSpace { bytes: self.disk_bytes, free_bytes: self.disk_bytes - used };
-        LoadReport { epoch: 0, disk, topics: topics.into_iter().map(topic).collect() }
+        LoadReport {
+            epoch: 0,
+            disk,
+            is_ailing: disk.free_bytes == 0,
+            topics: topics.into_iter().map(topic).collect(),
+        }
     }
 
     fn end_moves(&mut self) {
@@ -378,4 +383,84 @@ fn empty_partitions_are_spread_by_their_number() {
     world.create(&[1, 2, 3], std::iter::repeat_n(0, 200));
     world.run(HOUR);
     assert!((1..=4).all(|broker| world.held(broker).count().abs_diff(150) <= 15));
+}
+
+#[test]
+fn small_partitions_stay_if_a_large_one_makes_the_gap() {
+    let mut world = World::new(&["", "", "", ""]);
+    world.create(&[1, 2, 3], [10 * GIB].into_iter());
+    for brokers in [[1, 2, 3], [2, 3, 4], [3, 4, 1], [4, 1, 2]] {
+        world.create(&brokers, std::iter::repeat_n(MIB / 2, 25));
+    }
+    world.run(DAY);
+    assert_eq!(world.moves.len(), 0);
+}
+
+#[test]
+fn a_disk_that_has_run_full_is_relieved_of_replicas_that_lag() {
+    let mut world = World::new(&["", "", "", ""]);
+    world.create(&[1, 2, 3], std::iter::repeat_n(20 * GIB, 10));
+    world.foreign_bytes.insert(BrokerId(1), 800 * GIB);
+    let lost = world.partitions.keys().map(|id| (*id, 0)).collect();
+    apply(&mut world.image, &Command::LoseReplicas { id: BrokerId(1), epoch: 0, lost });
+    assert!(world.partitions.keys().all(|id| world.image.partition(*id).unwrap().isr.len() == 2));
+
+    world.run(4);
+    assert_eq!(world.reasons(), ["full_disk"].into());
+}
+
+#[test]
+fn a_busy_broker_holds_up_no_repair() {
+    let mut world = World::new(&["", "", "", ""]);
+    world.config.dead_ms = 0;
+    world.create(&[4], [500 * GIB].into_iter());
+    world.create(&[1, 2], std::iter::repeat_n(GIB, 8));
+    world.config.mode = Some(Mode::Off);
+    world.run(1);
+
+    apply(&mut world.image, &Command::FenceBroker { id: BrokerId(2), epoch: 0 });
+    world.config.mode = Some(Mode::All);
+    world.run(1);
+    assert_eq!(world.moves.len(), 8, "four copies go to each of the other two");
+}
+
+#[test]
+fn a_move_without_a_leader_holds_nothing_up() {
+    let mut world = World::new(&["", "", "", "", ""]);
+    let topic = world.create(&[5], [GIB].into_iter());
+    world.create(&[1, 2, 3], uneven_sizes(12));
+    let partition = TopicPartition { topic, partition: PartitionIndex(0) };
+    let change = Reassignment { partition, partition_epoch: 0, to: vec![BrokerId(1)], elects: false };
+    apply(&mut world.image, &Command::MoveReplicas { moves: vec![change], is_given: false });
+    apply(&mut world.image, &Command::FenceBroker { id: BrokerId(5), epoch: 0 });
+
+    world.run(HOUR);
+    assert!(world.bytes(4) > 0);
+}
+
+#[test]
+fn a_topic_counts_as_placed_when_other_brokers_are_named() {
+    let reassign = |world: &mut World, topic, to: &[i32], is_given| {
+        let partition = TopicPartition { topic, partition: PartitionIndex(0) };
+        let partition_epoch = world.image.partition(partition).unwrap().partition_epoch;
+        let change = Reassignment {
+            partition,
+            partition_epoch,
+            to: to.iter().copied().map(BrokerId).collect(),
+            elects: false,
+        };
+        apply(&mut world.image, &Command::MoveReplicas { moves: vec![change], is_given });
+        world.image.placed.contains_key(&topic)
+    };
+    let mut world = World::new(&["", "", "", ""]);
+    for (to, is_placed) in
+        [(&[2, 1][..], true), (&[3], true), (&[3, 4, 1], true), (&[1, 2, 3], false), (&[2], false)]
+    {
+        let topic = world.create(&[1, 2], [0].into_iter());
+        assert_eq!(reassign(&mut world, topic, to, true), is_placed, "{to:?}");
+    }
+
+    let topic = world.create(&[1, 2], [0].into_iter());
+    reassign(&mut world, topic, &[1, 3], false);
+    assert!(!reassign(&mut world, topic, &[1, 2], true), "a move was only cancelled");
 }

@@ -51,6 +51,8 @@ pub struct LoadReport {
     pub epoch: i64,
     /// Of all its log dirs.
     pub disk: DiskSpace,
+    /// A disk is full or slow, so the broker may give replicas, but gets none.
+    pub is_ailing: bool,
     pub topics: Vec<TopicLoad>,
 }
 

@@ -15,7 +15,7 @@ pub use plan::{BrokerLoad, PlannedMove, Why};
 
 use super::moves::HasTable;
 use loads::Loads;
-use metadata::{Duty, Image};
+use metadata::{Duty, Image, Partition};
 use plan::{Measure, Plan};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,6 +81,11 @@ impl BalanceConfig {
     pub fn mode(&self, image: &Image) -> Mode {
         self.mode.unwrap_or(if image.balances { Mode::All } else { Mode::Off })
     }
+}
+
+/// A move without a leader may wait for ever, and must hold nothing else up.
+fn is_copying(partition: &Partition) -> bool {
+    partition.moving.is_some() && partition.led_by().is_some()
 }
 
 /// Whether a gap is being closed.
@@ -166,9 +171,8 @@ impl Balancer {
         };
         self.copied_ms.retain(|_, at_ms| now_ms - *at_ms < rest_ms);
         self.led_ms.retain(|_, at_ms| now_ms - *at_ms < rest_ms);
-        self.under_way.retain(|id, to| {
-            image.partition(*id).is_some_and(|now| now.moving.is_some() && now.target() == to)
-        });
+        self.under_way
+            .retain(|id, to| image.partition(*id).is_some_and(|now| is_copying(now) && now.target() == to));
 
         let away =
             image.brokers.iter().filter(|(_, broker)| !broker.is_live() && broker.duty == Duty::Serving);
@@ -182,13 +186,17 @@ impl Balancer {
         reports: &BTreeMap<BrokerId, LoadReport>,
         dead: &BTreeSet<BrokerId>,
     ) -> Option<String> {
-        let mut silent = image
-            .serving()
-            .filter(|(id, broker)| !(dead.contains(id) || broker.is_live() && reports.contains_key(id)));
+        let is_well = |id| reports.get(&id).is_some_and(|report| !report.is_ailing);
+        let mut silent =
+            image.serving().filter(|(id, broker)| !(dead.contains(id) || broker.is_live() && is_well(*id)));
         if let Some((id, _)) = silent.next().filter(|_| !wrong::is(Rule::MissingReportIsEmpty)) {
             return Some(format!("broker {} is away or unwell, or has not reported its load", id.0));
         }
-        (image.sums.moving > self.under_way.len()).then(|| "other moves are under way".to_string())
+
+        let partitions =
+            image.topics.values().filter(|_| image.sums.moving > 0).flat_map(|topic| &topic.partitions);
+        (partitions.filter(|partition| is_copying(partition)).count() > self.under_way.len())
+            .then(|| "other moves are under way".to_string())
     }
 
     /// `reports` are of the brokers that have answered just now. Pass the moves to `begun` once they are proposed.

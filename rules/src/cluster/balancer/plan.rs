@@ -18,6 +18,8 @@ use wrong::Rule;
 const TURNS: usize = 100;
 const LARGE_TURNS: usize = 25;
 const SMALL_BYTES: u64 = 1 << 20;
+/// The part of a gap that all possible moves together must close, for any to be made.
+const WORTHWHILE: f64 = 0.1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
@@ -66,6 +68,7 @@ pub struct BrokerLoad {
     /// Of its disk, also by other programs.
     pub used_bytes: u64,
     is_open: bool,
+    is_ailing: bool,
     rack: Option<String>,
     /// What its copies take of `TURNS`.
     turns: usize,
@@ -130,8 +133,9 @@ struct Slot {
     pinned: Option<BrokerId>,
     /// It has a leader to copy from, and no move of this look.
     can_move: bool,
-    /// All its replicas are in sync, and it is not moving.
-    is_calm: bool,
+    is_moving: bool,
+    /// Its replicas that are not in sync.
+    lagging: Vec<BrokerId>,
     /// No operator has placed it.
     is_free: bool,
     copy_rests: bool,
@@ -151,9 +155,11 @@ impl Slot {
         }
     }
 
+    /// The replica on `from` need not be in sync, as on a disk that has run full.
     fn may_give(&self, from: BrokerId) -> bool {
         self.can_move
-            && self.is_calm
+            && !self.is_moving
+            && self.lagging.iter().all(|id| *id == from)
             && !self.copy_rests
             && self.pinned != Some(from)
             && self.replicas.contains(&from)
@@ -163,6 +169,7 @@ impl Slot {
 pub(super) struct Plan {
     pub brokers: BTreeMap<BrokerId, BrokerLoad>,
     pub limits: DiskLimits,
+    bytes_gap_min: f64,
     /// The largest first.
     slots: Vec<Slot>,
     moves: Vec<PlannedMove>,
@@ -187,6 +194,7 @@ impl Plan {
                 disk_bytes: disk.bytes,
                 used_bytes: disk.bytes.saturating_sub(disk.free_bytes),
                 is_open: broker.is_live() && broker.duty == Duty::Serving && disk.bytes > 0,
+                is_ailing: reports.get(id).is_some_and(|report| report.is_ailing),
                 rack: broker.rack.clone(),
                 ..BrokerLoad::default()
             };
@@ -196,6 +204,7 @@ impl Plan {
         let mut plan = Plan {
             brokers,
             limits: config.disk_limits(),
+            bytes_gap_min: config.bytes_gap_min as f64,
             slots: Vec::new(),
             moves: Vec::new(),
             has_moves_under_way: balancer.is_busy(),
@@ -215,7 +224,13 @@ impl Plan {
                     weight: balancer.loads.weight(id),
                     pinned,
                     can_move: partition.led_by().is_some() && !topic.is_closed(),
-                    is_calm: partition.moving.is_none() && partition.isr.len() == partition.replicas.len(),
+                    is_moving: partition.moving.is_some(),
+                    lagging: partition
+                        .replicas
+                        .iter()
+                        .copied()
+                        .filter(|id| !partition.isr.contains(id))
+                        .collect(),
                     is_free: config.moves_placed || !image.placed.contains_key(&topic.id),
                     copy_rests: balancer.copied_ms.contains_key(&id),
                     lead_rests: balancer.led_ms.contains_key(&id),
@@ -288,10 +303,9 @@ impl Plan {
 
     fn may_take(&self, slot: &Slot, to: BrokerId, fullness: f64) -> bool {
         !slot.replicas.contains(&to)
-            && self
-                .brokers
-                .get(&to)
-                .is_some_and(|load| load.is_open && load.has_room(slot.weight.bytes, fullness))
+            && self.brokers.get(&to).is_some_and(|load| {
+                load.is_open && !load.is_ailing && load.has_room(slot.weight.bytes, fullness)
+            })
     }
 
     fn has_turn(&self, slot: &Slot, id: BrokerId) -> bool {
@@ -308,7 +322,8 @@ impl Plan {
             }
         };
         let able = self.open().filter(|(id, _)| self.may_take(slot, *id, fullness));
-        let ranked = able.map(|(id, load)| (self.in_rack(slot, from, id), fill(load), id));
+        let ranked =
+            able.map(|(id, load)| ((self.in_rack(slot, from, id), !self.has_turn(slot, id)), fill(load), id));
         ranked.min_by(|left, right| left.0.cmp(&right.0).then(left.1.total_cmp(&right.1))).map(|(.., id)| id)
     }
 
@@ -478,7 +493,11 @@ impl Plan {
         let of_bytes = |id| bytes.iter().find(|standing| standing.id == id);
         let keeps_bytes_even = |slot: &Slot| {
             let size = slot.weight.bytes as f64;
-            slot.weight.bytes < SMALL_BYTES
+            // Otherwise small partitions would move back for their bytes.
+            let is_near =
+                |id| of_bytes(id).is_none_or(|standing| standing.excess.abs() <= self.bytes_gap_min);
+            slot.weight.bytes == 0
+                || (slot.weight.bytes < SMALL_BYTES && is_near(giver.id) && is_near(taker.id))
                 || (of_bytes(giver.id).is_none_or(|giver| giver.excess - size >= -EVEN * giver.share)
                     && of_bytes(taker.id).is_some_and(|taker| taker.excess + size <= EVEN * taker.share))
         };
@@ -486,7 +505,7 @@ impl Plan {
             Measure::Traffic => {
                 let is_between =
                     slot.replicas.first() == Some(&giver.id) && slot.replicas.contains(&taker.id);
-                is_between && slot.can_move && slot.is_calm && !slot.lead_rests
+                is_between && slot.can_move && !slot.is_moving && slot.lagging.is_empty() && !slot.lead_rests
             }
             _ => {
                 let is_between = slot.may_give(giver.id)
@@ -502,6 +521,14 @@ impl Plan {
         let able = self.slots.iter().enumerate().filter(|slot| {
             amount(slot) > 0.0 && amount(slot) <= narrowing && slot.1.is_free && may_move(slot.1)
         });
+        // If one large partition makes the gap, the small ones stay.
+        let gap = giver.excess.min(-taker.excess);
+        let mut sums = able.clone().scan(0.0, |sum, slot| {
+            *sum += amount(&slot);
+            Some(*sum)
+        });
+        sums.find(|sum| *sum >= WORTHWHILE * gap)?;
+
         let by_amount =
             |left: &(usize, &Slot), right: &(usize, &Slot)| amount(left).total_cmp(&amount(right));
 
