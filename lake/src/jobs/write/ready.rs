@@ -12,7 +12,7 @@ use crate::table::marks::TableMarks;
 use crate::table::names::name_of;
 use crate::table::removal::door::TableRemoval;
 use crate::table::removal::evidence;
-use crate::table::removal::kept::is_beyond;
+use crate::table::removal::kept::{is_beyond, is_kept};
 use crate::table::{record, role};
 use lipno_broker::broker::Broker;
 use metadata::{Command, Image, LakeTable};
@@ -135,8 +135,11 @@ pub(crate) async fn clean(
 
     let mut uncommitted = Vec::new();
     for object in newest_data_files(&store, image, table).await? {
+        // A power cut leaves a file empty that was not synced yet. If its name has no offsets, nothing else would show that.
+        let is_shared = OrderedFileName::parse(&object.path).is_some_and(|name| name.is_shared());
+        let is_blank = is_shared && object.bytes == 0 && !is_kept(table, &object.path);
         // False also for a file that a repair keeps, or whose offsets cannot be read.
-        if is_beyond(&store, table, &object.path).await {
+        if is_blank || is_beyond(&store, table, &object.path).await {
             uncommitted.push(object);
         }
     }
