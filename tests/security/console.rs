@@ -156,7 +156,7 @@ fn lists_and_tables_show_only_what_the_caller_may_see() {
 fn the_cookie_counts_only_for_the_console_and_ends_with_its_password() {
     let s = Secured::start(&SETS);
     user(&s, "admin");
-    assert_eq!(ask(&s, "GET session", "", "").json(), json!({ "needs_login": true }));
+    assert_eq!(ask(&s, "GET session", "", "").json(), json!({ "needs_login": true, "has_sign_on": false }));
     let log_in = |password: &str| {
         ask(&s, "POST session", "", &json!({ "user": "admin", "password": password }).to_string())
     };
