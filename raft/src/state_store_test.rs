@@ -275,6 +275,8 @@ fn empty(at: &str, v: &serde_json::Value, out: &mut Vec<String>) {
         }
         Value::Array(all) if !all.is_empty() => all.iter().for_each(|v| empty(at, v, out)),
         Value::Bool(true) => {}
+        // The members of a set have no values.
+        Value::Null if at == "/placed" => {}
         Value::Number(n) if n.as_i64() != Some(0) => {}
         Value::String(s) if !s.is_empty() => {}
         _ => out.push(at.to_string()),

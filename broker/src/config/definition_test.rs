@@ -19,7 +19,9 @@ fn start_with(key: &str, value: &str) -> Result<(), String> {
 
 /// What may be refused although the value is in its range: another config does not fit it.
 fn is_of_another(error: &str) -> bool {
-    ["no member could join", "must be shorter", "group.consumer."].iter().any(|e| error.contains(e))
+    ["no member could join", "must be shorter", "group.consumer.", "group.share.", "group.streams."]
+        .iter()
+        .any(|e| error.contains(e))
 }
 
 #[test]

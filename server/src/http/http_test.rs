@@ -34,6 +34,9 @@ fn count_everything(topic: &str) {
     all.lake.loaded_live(true, Duration::from_millis(1));
     all.lake.stored_live(1);
     all.lake.made_key(true);
+    table::QUOTA_WAITS.counter(&["quota", "entity"]).increment(1);
+    table::DEAD_LETTERS.counter(&["topic"]).increment(1);
+    table::BALANCER_MOVES.counter(&["goal"]).increment(1);
     table::LOGINS.counter(&["listener", "result"]).increment(1);
     table::TLS_EXPIRY.gauge(&["listener"]).increment(1);
     table::TLS_RELOAD_FAILED.gauge(&["listener"]).increment(1);

@@ -262,8 +262,7 @@ pub(crate) fn mirrors(out: &mut String, broker: &Broker, mirrors: &Mirrors) {
 
 /// How far the groups that are coordinated here are behind, in the partitions that have a replica here.
 pub async fn groups(out: &mut String, broker: &Broker) {
-    table::SHARE_SESSIONS.begin(out);
-    table::SHARE_SESSIONS.line(out, &[], broker.share_groups.session_count());
+    table::SHARE_SESSIONS.single(out, broker.share_groups.session_count());
 
     let Ok(all) = broker.groups.all_offsets().await else { return };
     let metric = &table::CONSUMER_LAG;
