@@ -96,13 +96,15 @@ pub fn read_share(r: &Reader<'_>) -> Result<ShareConfig, ConfigError> {
 }
 
 pub fn read_streams(r: &Reader<'_>) -> Result<StreamsConfig, ConfigError> {
-    let standbys = "group.streams.num.standby.replicas";
-    check_standbys(r, standbys, r.text(standbys))?;
+    let key = "group.streams.num.standby.replicas";
+    let standbys = r.number(key)?;
+    check_standbys(r, key, r.text(key))?;
+
     Ok(StreamsConfig {
         session_timeout_ms: r.number("group.streams.session.timeout.ms")?,
         heartbeat_interval_ms: heartbeat_ms(r, "streams")?,
         members_max: r.number("group.streams.max.size")?,
-        standbys: r.number(standbys)?,
+        standbys,
         initial_delay_ms: r.number("group.streams.initial.rebalance.delay.ms")?,
     })
 }
