@@ -168,7 +168,7 @@ def test_own_tools(context: Context, broker: Broker) -> None:
         has(lipno("group", "describe", "g"), "1 members, lag 3", "rdkafka")
         assert lipno.json("group", "describe", "g")["protocol"] == "share"
         has(lipno("group", "reset", "g", "--to", "start", "--yes", code=2), "members")
-        has(fetched(broker, "/metrics"), "lipno_share_sessions{} 1", 'lipno_consumer_lag{group="g",topic="jobs",partition="0"} 3')
+        has(fetched(broker, "/metrics"), "lipno_share_sessions 1", 'lipno_consumer_lag{group="g",topic="jobs",partition="0"} 3')
 
         def listed() -> list[tuple[str, str, int]]:
             return [(group["name"], group["kind"], group["lag"]) for group in browser.get(broker, "groups")["groups"]["items"]]
@@ -184,7 +184,7 @@ def test_own_tools(context: Context, broker: Broker) -> None:
     assert starts(context, broker, "g") == [3]
     assert browser.call(broker, "DELETE", "group?group=g&confirm=g")[0] == 200
     assert "Empty" not in lipno("group", "list")
-    wait_for("the session to end", lambda: "lipno_share_sessions{} 0" in fetched(broker, "/metrics"))
+    wait_for("the session to end", lambda: "lipno_share_sessions 0" in fetched(broker, "/metrics"))
 
 
 @pytest.mark.case("share groups: the console's pages show one")
