@@ -84,6 +84,7 @@ fn java(conform: &Path) -> Result<(PathBuf, PathBuf), String> {
         "Clients.java",
         "Member.java",
         "Driver.java",
+        "JoinCount.java",
         "Sharing.java",
         "WordCount.java",
         "FolderStorage.java",
