@@ -12,8 +12,8 @@ use crate::table::marks::TableMarks;
 use crate::table::names::name_of;
 use crate::table::removal::door::TableRemoval;
 use crate::table::removal::evidence;
-use crate::table::removal::kept::{is_beyond, is_kept};
-use crate::table::{record, role};
+use crate::table::removal::kept::{self, Reach, reach};
+use crate::table::{files, record, role};
 use lipno_broker::broker::Broker;
 use metadata::{Command, Image, LakeTable};
 use protocol::ids::TopicId;
@@ -134,14 +134,21 @@ pub(crate) async fn clean(
     let Some(_alone) = role::alone(broker, lake).await else { return Ok(()) };
 
     let mut uncommitted = Vec::new();
+    let mut torn = Vec::new();
     for object in newest_data_files(&store, image, table).await? {
-        // A power cut leaves a file empty that was not synced yet. If its name has no offsets, nothing else would show that.
-        let is_shared = OrderedFileName::parse(&object.path).is_some_and(|name| name.is_shared());
-        let is_blank = is_shared && object.bytes == 0 && !is_kept(table, &object.path);
-        // False also for a file that a repair keeps, or whose offsets cannot be read.
-        if is_blank || is_beyond(&store, table, &object.path).await {
-            uncommitted.push(object);
+        match reach(&store, table, &object.path).await {
+            Reach::Beyond => uncommitted.push(object),
+            Reach::Torn => torn.push(object),
+            Reach::Within => {}
         }
+    }
+    if !torn.is_empty() {
+        // A file that the table names was damaged later, and stays for a repair.
+        let mut used = kept::for_rebuild(&store, table).await?;
+        used.extend(
+            files::data_files(&store, table).await?.iter().filter_map(|file| store.path_of(&file.path)),
+        );
+        uncommitted.extend(torn.into_iter().filter(|object| !used.contains(&object.path)));
     }
     if uncommitted.is_empty() {
         return Ok(());

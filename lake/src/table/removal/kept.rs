@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use tiering::LakeError;
 use tiering::layout::{self, OrderedFileName};
 use tiering::store::Store;
-use tiering::write::shared;
+use tiering::write::shared::{self, SharedFileError};
 
 /// Whether a file that the table does not use must stay: a repair has said so, or it may fill a gap that was accepted.
 pub(crate) fn is_kept(table: &LakeTable, path: &str) -> bool {
@@ -44,20 +44,36 @@ pub async fn for_rebuild(store: &Store, table: &LakeTable) -> Result<BTreeSet<St
     Ok(paths)
 }
 
-/// Whether an object is a data file that reaches past a committed offset. One whose ranges cannot be read is not.
-pub async fn is_beyond(store: &Store, table: &LakeTable, object: &str) -> bool {
-    if is_kept(table, object) {
-        return false;
-    }
-    let Some(name) = OrderedFileName::parse(object) else { return false };
+/// Where an object stands to the table's committed offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// Also what is no data file, what a repair keeps, and what the store does not give now.
+    Within,
+    Beyond,
+    /// A shared file without a footer, as a power cut leaves one that was not synced yet.
+    Torn,
+}
+
+pub(crate) async fn reach(store: &Store, table: &LakeTable, object: &str) -> Reach {
+    let Some(name) = OrderedFileName::parse(object).filter(|_| !is_kept(table, object)) else {
+        return Reach::Within;
+    };
 
     let is_above =
         |partition: i32, end: i64| table.offsets.get(&partition).is_none_or(|committed| end > *committed);
-    if !name.is_shared() {
-        return is_above(name.partition, name.end);
-    }
-
     // A shared file has rows of several partitions, so its offsets are in its footer and not in its name.
-    let Ok(spans) = shared::read_file_spans(store, object).await else { return false };
-    spans.iter().any(|span| is_above(span.partition, span.end))
+    let is_beyond = match name.is_shared() {
+        false => is_above(name.partition, name.end),
+        true => match shared::read_file_spans(store, object).await {
+            Ok(spans) => spans.iter().any(|span| is_above(span.partition, span.end)),
+            Err(SharedFileError::Parquet(..)) => return Reach::Torn,
+            Err(_) => false,
+        },
+    };
+    if is_beyond { Reach::Beyond } else { Reach::Within }
+}
+
+/// Whether an object is a data file that reaches past a committed offset. One whose ranges cannot be read is not.
+pub async fn is_beyond(store: &Store, table: &LakeTable, object: &str) -> bool {
+    reach(store, table, object).await == Reach::Beyond
 }
