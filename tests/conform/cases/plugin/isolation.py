@@ -9,6 +9,7 @@ import fcntl
 import json
 import multiprocessing
 import os
+import shutil
 import signal
 from collections.abc import Generator
 from pathlib import Path
@@ -19,6 +20,7 @@ import pytest
 from cases.plugin import launch
 from cases.plugin.case import Case
 from cases.plugin.gaps import GAPS
+from cases.plugin.tools import is_ci
 
 FORKS = multiprocessing.get_context("forkserver")
 FORKS.set_forkserver_preload(["cases.plugin.preloaded"])
@@ -78,6 +80,10 @@ class Isolated(pytest.Item):
             pytest.fail(result["error"], pytrace=False)
         if result["skipped"]:
             pytest.skip(result["skipped"])
+
+        # The folders of all cases take 7 GB, and nobody looks at those that have passed in CI.
+        if is_ci():
+            shutil.rmtree(self.work, ignore_errors=True)
 
 
 class Isolation:
