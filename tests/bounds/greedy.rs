@@ -102,7 +102,9 @@ fn an_answer_ends_at_its_bound_and_unread_ones_at_their_owners_share() {
         resource_name: format!("shop-{n}").into(),
         configuration_keys: None,
     };
-    let resources = (0..10_500).map(group).collect();
+    // The answer has 31 MB.
+    let groups = 11_800;
+    let resources = (0..groups).map(group).collect();
     let q = DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: true };
     let (neighbours, before) = (rig.neighbours(), rig.memory());
     let (all, memory) = rig.growth(|| {
@@ -111,7 +113,7 @@ fn an_answer_ends_at_its_bound_and_unread_ones_at_their_owners_share() {
         all
     });
     assert!(memory < 2 * ANSWER_BYTES_MAX, "{memory}");
-    assert_eq!(rig.broker.admin().ask(&q).unwrap().results.len(), 10_500, "others need not wait for them");
+    assert_eq!(rig.broker.admin().ask(&q).unwrap().results.len(), groups, "others need not wait for them");
     drop(all);
 
     // A topic has more configs than a group.

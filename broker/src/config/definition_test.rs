@@ -18,10 +18,16 @@ fn start_with(key: &str, value: &str) -> Result<(), String> {
 }
 
 /// What may be refused although the value is in its range: another config does not fit it.
-fn is_of_another(error: &str) -> bool {
-    ["no member could join", "must be shorter", "group.consumer.", "group.share.", "group.streams."]
-        .iter()
-        .any(|e| error.contains(e))
+fn is_of_another(name: &str, error: &str) -> bool {
+    let is_bounded_by_it = |other: &Definition| {
+        let has_bound = matches!(other.allowed, Allowed::Between(min, max) if [min, max].contains(&name));
+        has_bound && error.starts_with(other.name)
+    };
+    let is_above_its_most = name == "group.streams.num.standby.replicas" && error.starts_with(name);
+
+    ["no member could join", "must be shorter"].iter().any(|e| error.contains(e))
+        || BROKER_DEFINITIONS.iter().any(is_bounded_by_it)
+        || is_above_its_most
 }
 
 #[test]
@@ -34,7 +40,11 @@ fn numbers_are_taken_to_the_ends_of_their_ranges() {
         };
         for n in [lo, hi] {
             let taken = start_with(d.name, &n.to_string());
-            assert!(taken.as_ref().map_or_else(|e| is_of_another(e), |()| true), "{}={n}: {taken:?}", d.name);
+            assert!(
+                taken.as_ref().map_or_else(|e| is_of_another(d.name, e), |()| true),
+                "{}={n}: {taken:?}",
+                d.name
+            );
         }
         // -1 has a meaning of its own.
         let below = if lo == 0 { -1 } else { 0 };
@@ -75,10 +85,24 @@ fn defaults_are_allowed() {
 
 #[test]
 fn a_groups_config_has_the_brokers_default_and_range() {
-    for d in GROUP_DEFINITIONS.iter().filter(|d| d.broker_name != d.name) {
-        let of_broker = super::broker::definition(d.broker_name).unwrap();
+    let mut only_of_groups = Vec::new();
+    for d in GROUP_DEFINITIONS.iter() {
+        let Some(of_broker) = super::broker::definition(d.broker_name) else {
+            only_of_groups.push(d.name);
+            continue;
+        };
         assert_eq!((d.default, d.allowed, d.kind), (of_broker.default, of_broker.allowed, of_broker.kind));
     }
+
+    // As in Kafka.
+    let expected = [
+        "errors.deadletterqueue.copy.record.enable",
+        "errors.deadletterqueue.topic.name",
+        "share.auto.offset.reset",
+        "share.isolation.level",
+        "share.renew.acknowledge.enable",
+    ];
+    assert_eq!(only_of_groups, expected);
 }
 
 /// The texts are read by people in DescribeConfigs and in the manual.

@@ -1,8 +1,8 @@
 //! The tables of configs for share groups and streams groups: the broker's, and those that one group can have.
 
 use super::Allowed::{Between, Bool, OneOfAnyCase, Range, Text};
-use super::kinds::{INT, flag, int, text};
-use super::{Allowed, Definition};
+use super::Definition;
+use super::kinds::{INT, def, flag, int, text};
 use crate::config::Kind;
 
 const SHARE_HEARTBEAT: Definition = int(
@@ -125,34 +125,23 @@ const fn inherited(name: &'static str, of_broker: Definition) -> Definition {
     Definition { name, ..of_broker }
 }
 
-/// A config that only groups have.
-const fn own(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    allowed: Allowed,
-    doc: &'static str,
-) -> Definition {
-    Definition { name, kind, default, broker_name: name, allowed, doc }
-}
-
 /// Part of `config::group::GROUP_DEFINITIONS`.
 pub(crate) static OF_GROUPS: &[Definition] = &[
-    own(
+    def(
         "errors.deadletterqueue.copy.record.enable",
         Kind::Bool,
         "false",
         Bool,
         "Whether a dead letter has the record's key and value, beside the headers that say where it is.",
     ),
-    own(
+    def(
         "errors.deadletterqueue.topic.name",
         Kind::String,
         "",
         Text,
         "The topic that gets a letter for each record that the share group rejects, or has delivered too often.",
     ),
-    own(
+    def(
         "share.auto.offset.reset",
         Kind::String,
         "latest",
@@ -161,7 +150,7 @@ pub(crate) static OF_GROUPS: &[Definition] = &[
     ),
     inherited("share.delivery.count.limit", SHARE_DELIVERIES),
     inherited("share.heartbeat.interval.ms", SHARE_HEARTBEAT),
-    own(
+    def(
         "share.isolation.level",
         Kind::String,
         "read_uncommitted",
@@ -170,7 +159,7 @@ pub(crate) static OF_GROUPS: &[Definition] = &[
     ),
     inherited("share.partition.max.record.locks", SHARE_WINDOW),
     inherited("share.record.lock.duration.ms", SHARE_LOCK),
-    own(
+    def(
         "share.renew.acknowledge.enable",
         Kind::Bool,
         "true",

@@ -6,7 +6,7 @@ use crate::config::Kind;
 pub(super) const MAX: i64 = i64::MAX;
 pub(super) const INT: i64 = i32::MAX as i64;
 
-const fn def(
+pub(super) const fn def(
     name: &'static str,
     kind: Kind,
     default: &'static str,
