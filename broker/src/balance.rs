@@ -12,7 +12,7 @@ pub struct MadeMove {
     pub to: i32,
     /// What is copied.
     pub bytes: u64,
-    /// `racks`, `dead_broker`, `full_disk`, `traffic`, `bytes` or `count`. For `traffic` only the lead moves.
+    /// `racks`, `dead_broker`, `full_disk`, `traffic`, `bytes`, `count` or `taken_back`. For `traffic` only the lead moves.
     pub goal: String,
     pub why: String,
 }
@@ -35,6 +35,8 @@ pub struct BalanceStatus {
     pub resting: Option<String>,
     /// The brokers whose disks are too full to be evened out to.
     pub crowded: Vec<i32>,
+    /// What else an operator should know, in sentences.
+    pub notes: Vec<String>,
     /// Empty while balancing is off.
     pub brokers: Vec<BrokerBalance>,
     /// The latest of this controller, the newest last.

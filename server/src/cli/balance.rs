@@ -30,6 +30,10 @@ fn text(status: &BalanceStatus) -> String {
         );
     }
 
+    for note in &status.notes {
+        text += &format!("{note}\n");
+    }
+
     let broker = |one: &BrokerBalance| {
         let disk = one.disk_percent.map_or_else(|| "-".into(), |percent| format!("{percent} %"));
         vec![
@@ -49,7 +53,11 @@ fn text(status: &BalanceStatus) -> String {
     }
 
     let made = |one: &MadeMove| {
-        let copied = if one.goal == "traffic" { "only the lead".into() } else { mebibytes(one.bytes) };
+        let copied = match one.goal.as_str() {
+            "traffic" => "only the lead".into(),
+            "taken_back" => "taken back".into(),
+            _ => mebibytes(one.bytes),
+        };
         vec![
             format!("{}-{}", one.topic, one.partition),
             one.from.to_string(),
@@ -60,7 +68,7 @@ fn text(status: &BalanceStatus) -> String {
     };
     let latest = status.moves.iter().skip(status.moves.len().saturating_sub(LISTED_MAX));
     if !status.moves.is_empty() {
-        text += "\nThe latest moves:\n";
+        text += "\nThe latest moves that were begun:\n";
         text += &columns(&["PARTITION", "FROM", "TO", "MIB", "WHY"], &Vec::from_iter(latest.map(made)));
     }
     text

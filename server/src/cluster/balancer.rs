@@ -17,7 +17,7 @@ use lipno_broker::topics::TopicEntry;
 use metadata::{BALANCE_LEVEL, Command, Image};
 use protocol::ids::BrokerId;
 use rules::cluster::balancer::{
-    Balancer, DiskSpace, LoadReport, Look, Mode, PartitionLoad, PlannedMove, TopicLoad,
+    Balancer, DiskSpace, LoadReport, Look, Mode, PartitionLoad, PlannedMove, TopicLoad, Why,
 };
 use rules::cluster::moves::commands;
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,9 +89,10 @@ async fn reports(broker: &Arc<Broker>, image: &Image) -> BTreeMap<BrokerId, Load
 fn tell(broker: &Broker, image: &Image, one: PlannedMove) -> MadeMove {
     let id = one.change.partition;
     let topic = image.topics.get(&id.topic).map(|topic| topic.name.clone()).unwrap_or_default();
-    let what = if one.why == rules::cluster::balancer::Why::Traffic { "the lead" } else { "a replica" };
+    let what = if one.why == Why::Traffic { "the lead" } else { "a replica" };
+    let does = if one.why == Why::TakenBack { "goes back" } else { "moves" };
     tracing::info!(
-        "balancer: {what} of {topic}-{} moves from broker {} to {}, because {}",
+        "balancer: {what} of {topic}-{} {does} from broker {} to {}, because {}",
         id.partition.0,
         one.from.0,
         one.to.0,
@@ -126,7 +127,7 @@ async fn step(broker: &Arc<Broker>, mut balancer: Balancer) -> Balancer {
         );
         (balancer, look)
     });
-    let Ok((mut balancer, Look { mut moves, brokers, resting, crowded })) = planned.await else {
+    let Ok((mut balancer, Look { mut moves, brokers, resting, crowded, notes })) = planned.await else {
         return Balancer::default();
     };
 
@@ -142,6 +143,7 @@ async fn step(broker: &Arc<Broker>, mut balancer: Balancer) -> Balancer {
 
     let mut status = broker.balance.lock();
     status.resting = resting;
+    status.notes = notes;
     status.crowded = crowded.iter().map(|id| id.0).collect();
     status.brokers = Vec::from_iter(brokers.into_iter().map(|(id, load)| BrokerBalance {
         id: id.0,
@@ -169,7 +171,9 @@ pub async fn run(broker: Arc<Broker>) {
         let term = broker.metadata.leads().filter(|_| is_on);
         if std::mem::replace(&mut watched_term, term) != term {
             balancer = Balancer::default();
-            broker.balance.lock().brokers.clear();
+            let mut status = broker.balance.lock();
+            status.brokers.clear();
+            status.notes.clear();
         }
         if !is_on {
             if images.changed().await.is_err() {

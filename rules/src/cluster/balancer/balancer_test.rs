@@ -34,6 +34,10 @@ struct World {
     silent: BTreeSet<BrokerId>,
     begun_ms: BTreeMap<TopicPartition, i64>,
     moves: Vec<PlannedMove>,
+    /// No move ends meanwhile.
+    is_throttled: bool,
+    /// Of the last look.
+    notes: String,
 }
 
 impl World {
@@ -57,6 +61,8 @@ impl World {
             silent: BTreeSet::new(),
             begun_ms: BTreeMap::new(),
             moves: Vec::new(),
+            is_throttled: false,
+            notes: String::new(),
         };
         racks.iter().for_each(|rack| world.add_broker(rack));
         world
@@ -164,7 +170,9 @@ impl World {
     fn run(&mut self, minutes: i64) {
         for _ in 0..minutes * MINUTE_MS / STEP_MS {
             self.now_ms += STEP_MS;
-            self.end_moves();
+            if !self.is_throttled {
+                self.end_moves();
+            }
             for (id, partition) in &mut self.partitions {
                 let bytes = partition.traffic * STEP_MS as u64 / 1_000;
                 partition.end += bytes as i64;
@@ -175,8 +183,9 @@ impl World {
             let heard =
                 self.image.brokers.keys().filter(|id| self.image.is_live(**id) && !self.silent.contains(id));
             let reports = heard.map(|id| (*id, self.report(*id))).collect();
-            let mut moves =
-                self.balancer.look(self.now_ms, &self.image, &reports, &|_| true, &self.config).moves;
+            let Look { mut moves, notes, .. } =
+                self.balancer.look(self.now_ms, &self.image, &reports, &|_| true, &self.config);
+            self.notes = notes.concat();
             for command in commands(&Vec::from_iter(moves.iter().map(|one| one.change.clone())), false) {
                 assert_eq!(apply(&mut self.image, &command), Outcome::Done);
             }
@@ -188,6 +197,38 @@ impl World {
                     .map(|one| (one.change.partition, self.now_ms)),
             );
             self.moves.append(&mut moves);
+        }
+    }
+
+    /// The partitions that are moving, with their new replicas.
+    fn moving(&self) -> BTreeMap<TopicPartition, &[BrokerId]> {
+        let all = self.partitions.keys().map(|id| (*id, self.image.partition(*id).unwrap()));
+        all.filter(|(_, partition)| partition.moving.is_some())
+            .map(|(id, partition)| (id, partition.target()))
+            .collect()
+    }
+
+    fn fence(&mut self, broker: i32) {
+        apply(&mut self.image, &Command::FenceBroker { id: BrokerId(broker), epoch: 0 });
+    }
+
+    /// The broker returns, and is in sync again.
+    fn unfence(&mut self, broker: i32) {
+        let broker = BrokerId(broker);
+        apply(&mut self.image, &Command::UnfenceBroker { id: broker, epoch: 0 });
+        for id in Vec::from_iter(self.held(broker.0).map(|(id, _)| *id)) {
+            let partition = self.image.partition(id).unwrap().clone();
+            let change = IsrChange {
+                partition: id,
+                leader_epoch: partition.leader_epoch,
+                partition_epoch: partition.partition_epoch,
+                isr: partition.isr.iter().chain([&broker]).map(|id| (*id, 0)).collect(),
+                successor: None,
+            };
+            apply(
+                &mut self.image,
+                &Command::AlterPartitions { id: partition.leader, epoch: 0, changes: vec![change] },
+            );
         }
     }
 
@@ -463,4 +504,154 @@ fn a_topic_counts_as_placed_when_other_brokers_are_named() {
     let topic = world.create(&[1, 2], [0].into_iter());
     reassign(&mut world, topic, &[1, 3], false);
     assert!(!reassign(&mut world, topic, &[1, 2], true), "a move was only cancelled");
+}
+
+#[test]
+fn a_new_broker_gets_its_share_of_each_topic_and_of_the_leads() {
+    let mut world = World::new(&["", "", ""]);
+    let orders = world.create(&[1, 2, 3], std::iter::repeat_n(4 * GIB, 12));
+    world.create(&[1, 2, 3], std::iter::repeat_n(3 * GIB, 24));
+    world.add_broker("");
+    world.run(DAY);
+
+    let leads =
+        world.held(4).filter(|(id, _)| world.image.partition(**id).unwrap().leader == BrokerId(4)).count();
+    let of_orders = world.held(4).filter(|(id, _)| id.topic == orders).count();
+    assert!(leads.abs_diff(9) <= 1 && of_orders.abs_diff(9) <= 1, "{leads} leads, {of_orders} of one topic");
+}
+
+/// Four copies to broker 4 are under way, and do not end.
+fn filling_slowly() -> World {
+    let mut world = World::new(&["", "", ""]);
+    world.create(&[1, 2], std::iter::repeat_n(8 * GIB, 16));
+    world.add_broker("");
+    world.image.brokers.get_mut(&BrokerId(3)).unwrap().duty = Duty::Draining;
+    world.is_throttled = true;
+    world.run(10);
+    assert_eq!(world.moving().len(), 4);
+    world
+}
+
+#[test]
+fn evening_out_gives_way_to_a_repair() {
+    let mut world = filling_slowly();
+    world.image.brokers.get_mut(&BrokerId(3)).unwrap().duty = Duty::Serving;
+    let small = world.create(&[1, 2, 3], std::iter::repeat_n(MIB / 2, 6));
+    world.fence(3);
+    world.run(HOUR);
+
+    assert_eq!(Vec::from_iter(world.moving().keys().map(|id| id.topic)), [small; 6]);
+    world.is_throttled = false;
+    world.run(HOUR);
+    assert!(world.bytes(4) > 64 * GIB, "and goes on after it");
+}
+
+#[test]
+fn a_move_to_a_broker_that_has_died_is_taken_back() {
+    let mut world = filling_slowly();
+    world.image.brokers.get_mut(&BrokerId(3)).unwrap().duty = Duty::Serving;
+    world.fence(4);
+    world.run(16);
+    assert!(!world.reasons().contains("dead_broker"), "{:?}", world.moves);
+    assert_eq!(world.held(4).count(), 0);
+}
+
+#[test]
+fn a_repair_is_taken_back_when_its_broker_is_in_sync_again() {
+    let mut world = World::new(&["", "", "", ""]);
+    world.create(&[1, 2, 3], std::iter::repeat_n(GIB, 3));
+    world.is_throttled = true;
+    world.fence(3);
+    world.run(16);
+    assert_eq!(world.moving().len(), 3);
+
+    world.unfence(3);
+    world.run(1);
+    assert!(world.moving().is_empty());
+    assert_eq!(world.held(3).count(), 3);
+}
+
+#[test]
+fn an_operators_move_to_a_dead_broker_goes_to_another() {
+    let mut world = World::new(&["", "", ""]);
+    let topic = world.create(&[1], [GIB].into_iter());
+    let partition = TopicPartition { topic, partition: PartitionIndex(0) };
+    let change = Reassignment { partition, partition_epoch: 0, to: vec![BrokerId(2)], elects: false };
+    apply(&mut world.image, &Command::MoveReplicas { moves: vec![change], is_given: true });
+    world.fence(2);
+    world.is_throttled = true;
+
+    world.run(HOUR);
+    assert_eq!(world.reasons(), ["dead_broker"].into());
+    assert!(world.moving().values().all(|target| !target.contains(&BrokerId(2))));
+}
+
+#[test]
+fn after_a_cancelled_move_nothing_is_evened_out_for_an_hour() {
+    let mut world = filling_slowly();
+    let cancel = |id: &TopicPartition| {
+        let partition = world.image.partition(*id).unwrap();
+        let to = partition.origin().to_vec();
+        Reassignment { partition: *id, partition_epoch: partition.partition_epoch, to, elects: false }
+    };
+    let moves = world.moving().keys().map(cancel).collect();
+    apply(&mut world.image, &Command::MoveReplicas { moves, is_given: false });
+
+    world.run(HOUR - 1);
+    assert!(world.moving().is_empty());
+    world.run(2);
+    assert_eq!(world.moving().len(), 4);
+}
+
+#[test]
+fn a_placed_topic_gets_back_the_racks_that_a_repair_has_taken() {
+    let mut world = World::new(&["a", "a", "b", "b", "c"]);
+    let topic = world.create(&[1, 3, 5], [GIB].into_iter());
+    world.image.placed.insert(topic, ());
+    world.fence(5);
+    world.run(HOUR);
+    assert_eq!(world.held(5).count(), 0);
+
+    world.unfence(5);
+    world.run(HOUR);
+    assert_eq!(world.held(5).count(), 1);
+}
+
+#[test]
+fn what_will_not_mend_by_itself_is_told() {
+    let mut world = filling_slowly();
+    assert!(!world.notes.contains("take long"), "{}", world.notes);
+    world.run(HOUR);
+    assert!(world.notes.contains("take long"), "{}", world.notes);
+
+    let mut world = World::new(&["a", "a", "b"]);
+    let topic = world.create(&[1, 2], [GIB].into_iter());
+    world.image.placed.insert(topic, ());
+    world.create(&[3], [GIB].into_iter());
+    world.run(1);
+    assert!(world.notes.contains("share a rack"), "{}", world.notes);
+
+    world.fence(3);
+    world.run(16);
+    assert!(world.notes.contains("cannot be made again"), "{}", world.notes);
+}
+
+#[test]
+#[ignore = "prints a time"]
+#[expect(clippy::disallowed_methods, reason = "the clock only measures")]
+fn a_plan_for_200_000_partitions() {
+    let mut world = World::new(&["a", "b", "c"]);
+    world.disk_bytes = 100_000 * GIB;
+    for _ in 0..100 {
+        world.create(&[1, 2, 3], uneven_sizes(2_000).map(|bytes| bytes / 100));
+    }
+    world.add_broker("a");
+    let reports = world.image.brokers.keys().map(|id| (*id, world.report(*id))).collect();
+
+    for now_ms in [0, 5 * MINUTE_MS] {
+        let began = std::time::Instant::now();
+        let look = world.balancer.look(now_ms, &world.image, &reports, &|_| true, &world.config);
+        println!("{} moves are planned in {:?}", look.moves.len(), began.elapsed());
+        assert_eq!(look.moves.is_empty(), now_ms == 0);
+    }
 }

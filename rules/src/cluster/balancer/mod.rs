@@ -3,11 +3,13 @@
 //! Invariants:
 //! - A move narrows the gap that it is made for, and does not fill its target's disk, counting the moves under way.
 //! - Evening out begins further from the mean than it ends, and a partition then rests, so nothing moves to and fro.
-//! - Nothing is evened out while a broker has not reported, or while moves of others run.
+//! - Nothing is evened out while a broker has not reported, while moves of others run, or before dead brokers' replicas
+//!   are made again.
 //!
 //! Loads are only in the controller's memory, so a new controller begins to watch anew. How a move runs is in `metadata::machine`.
 
 mod loads;
+mod own_moves;
 mod plan;
 
 pub use loads::{DiskSpace, LoadReport, PartitionLoad, TopicLoad};
@@ -15,7 +17,8 @@ pub use plan::{BrokerLoad, PlannedMove, Why};
 
 use super::moves::HasTable;
 use loads::Loads;
-use metadata::{Duty, Image, Partition};
+use metadata::{Duty, Image};
+use own_moves::{OwnMoves, is_copying};
 use plan::{Measure, Plan};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +32,8 @@ const TRAFFIC_GAP_MIN: f64 = (1 << 20) as f64;
 const COUNT_GAP_MIN: f64 = 10.0;
 /// A partition that has moved rests for so many times the patience: six hours by default.
 const REST_FACTOR: i64 = 36;
+/// An hour by default: the pause after a cancelled move, and the age at which a move is told of as slow.
+const WHILE_FACTOR: i64 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
@@ -83,11 +88,6 @@ impl BalanceConfig {
     }
 }
 
-/// A move without a leader may wait for ever, and must hold nothing else up.
-fn is_copying(partition: &Partition) -> bool {
-    partition.moving.is_some() && partition.led_by().is_some()
-}
-
 /// Whether a gap is being closed.
 #[derive(Clone, Copy, Debug, Default)]
 struct Goal {
@@ -121,6 +121,8 @@ pub struct Look {
     pub resting: Option<String>,
     /// The brokers whose disks are too full to be evened out to.
     pub crowded: Vec<BrokerId>,
+    /// What is wrong and will not mend by itself, in sentences.
+    pub notes: Vec<String>,
 }
 
 #[derive(Debug, Default)]
@@ -137,14 +139,17 @@ pub struct Balancer {
     /// When replicas, or only the lead, of a partition were last moved.
     copied_ms: BTreeMap<TopicPartition, i64>,
     led_ms: BTreeMap<TopicPartition, i64>,
-    /// The targets of its own moves that are under way.
-    under_way: BTreeMap<TopicPartition, Vec<BrokerId>>,
+    under_way: OwnMoves,
+    /// When somebody last cancelled one of those.
+    cancelled_ms: Option<i64>,
+    /// Where repairs have put partitions. As long as they are there, that is no longer an operator's placement.
+    repaired: BTreeMap<TopicPartition, Vec<BrokerId>>,
 }
 
 impl Balancer {
     /// Whether it has moves under way, so that the next look is worth taking soon.
     pub fn is_busy(&self) -> bool {
-        !self.under_way.is_empty()
+        self.under_way.count() > 0
     }
 
     /// Notes those of the last look's moves that the cluster has begun. It ignores one whose partition has changed meanwhile.
@@ -153,13 +158,15 @@ impl Balancer {
             image.partition(one.change.partition).is_some_and(|now| now.target() == one.change.to)
         });
         for one in moves {
+            let id = one.change.partition;
             match one.why {
                 // A repair lets no partition rest, so that the broker is filled again when it returns.
-                Why::DeadBroker => None,
-                Why::Traffic => self.led_ms.insert(one.change.partition, now_ms),
-                _ => self.copied_ms.insert(one.change.partition, now_ms),
-            };
-            self.under_way.insert(one.change.partition, one.change.to.clone());
+                Why::DeadBroker => _ = self.repaired.insert(id, one.change.to.clone()),
+                Why::TakenBack => _ = self.copied_ms.remove(&id),
+                Why::Traffic => _ = self.led_ms.insert(id, now_ms),
+                _ => _ = self.copied_ms.insert(id, now_ms),
+            }
+            self.under_way.begun(now_ms, one);
         }
     }
 
@@ -171,8 +178,13 @@ impl Balancer {
         };
         self.copied_ms.retain(|_, at_ms| now_ms - *at_ms < rest_ms);
         self.led_ms.retain(|_, at_ms| now_ms - *at_ms < rest_ms);
-        self.under_way
-            .retain(|id, to| image.partition(*id).is_some_and(|now| is_copying(now) && now.target() == to));
+        self.repaired.retain(|id, to| image.partition(*id).is_some_and(|now| now.target() == to));
+
+        for id in self.under_way.forget_ended(image) {
+            self.copied_ms.remove(&id);
+            self.cancelled_ms = Some(now_ms);
+        }
+        self.cancelled_ms.take_if(|at_ms| now_ms - *at_ms >= config.patience_ms.saturating_mul(WHILE_FACTOR));
 
         let away =
             image.brokers.iter().filter(|(_, broker)| !broker.is_live() && broker.duty == Duty::Serving);
@@ -193,9 +205,13 @@ impl Balancer {
             return Some(format!("broker {} is away or unwell, or has not reported its load", id.0));
         }
 
+        if self.cancelled_ms.is_some() {
+            return Some("one of its moves was cancelled a short while ago".into());
+        }
+
         let partitions =
             image.topics.values().filter(|_| image.sums.moving > 0).flat_map(|topic| &topic.partitions);
-        (partitions.filter(|partition| is_copying(partition)).count() > self.under_way.len())
+        (partitions.filter(|partition| is_copying(partition)).count() > self.under_way.count())
             .then(|| "other moves are under way".to_string())
     }
 
@@ -214,8 +230,19 @@ impl Balancer {
         let dead = BTreeSet::from_iter(dead.map(|(id, _)| *id));
 
         let mode = config.mode(image);
-        let resting = self.why_resting(image, reports, &dead);
         let mut plan = Plan::of(self, image, reports, has_table, config);
+        let needs_repair = mode == Mode::All && (self.under_way.has_repair() || plan.can_remake(&dead));
+        let resting = match needs_repair {
+            true => Some("a dead broker's replicas are made again first".into()),
+            false => self.why_resting(image, reports, &dead),
+        };
+
+        // The plan counts them as they are now, so other moves wait for the next look.
+        let moves = self.under_way.take_back(image, &dead, needs_repair);
+        if !moves.is_empty() {
+            return Look { moves, resting, ..plan.into_look() };
+        }
+
         if mode == Mode::All {
             plan.remake(&dead);
             self.relieve_disks(&mut plan);
@@ -227,7 +254,39 @@ impl Balancer {
                 .into_iter()
                 .for_each(|goal| goal.open_since_ms = None),
         }
-        Look { resting, ..plan.into_look() }
+        Look { resting, notes: self.notes(now_ms, &plan, &dead, config), ..plan.into_look() }
+    }
+
+    fn notes(
+        &self,
+        now_ms: i64,
+        plan: &Plan,
+        dead: &BTreeSet<BrokerId>,
+        config: &BalanceConfig,
+    ) -> Vec<String> {
+        let mut notes = Vec::new();
+        let mut note =
+            |count: usize, text: &str| notes.extend((count > 0).then(|| format!("{text}: {count}.")));
+
+        note(
+            plan.count_stranded(dead),
+            "Partitions with a dead broker's replica that cannot be made again, because they have no leader, no other broker \
+             can take it, or the lake's sole writer must keep it",
+        );
+        note(
+            plan.count_placed_in_one_rack(),
+            "Partitions that stay where you have placed them, although two replicas share a rack and another rack could take one",
+        );
+        note(self.under_way.count(), "Moves under way, which the loads below count as done");
+        note(
+            self.under_way.count_begun_before(now_ms - config.patience_ms.saturating_mul(WHILE_FACTOR)),
+            "Moves that take long and hold others up, as when a partition grows faster than the throttle lets it be copied",
+        );
+
+        if plan.is_at_rest() && plan.is_uneven(Measure::Traffic, UNEVEN, TRAFFIC_GAP_MIN) {
+            notes.push("The leaders' traffic is uneven. For that only leads move, and no replicas.".into());
+        }
+        notes
     }
 
     fn relieve_disks(&mut self, plan: &mut Plan) {

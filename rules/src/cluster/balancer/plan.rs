@@ -10,7 +10,7 @@ use super::{BalanceConfig, Balancer, DiskLimits, EVEN, Look};
 use crate::cluster::moves::HasTable;
 use metadata::lake::owners;
 use metadata::{Duty, Image, Reassignment};
-use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
+use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use wrong::Rule;
 
@@ -20,6 +20,8 @@ const LARGE_TURNS: usize = 25;
 const SMALL_BYTES: u64 = 1 << 20;
 /// The part of a gap that all possible moves together must close, for any to be made.
 const WORTHWHILE: f64 = 0.1;
+/// So many fitting partitions are looked at for one that also evens out its topic and the leads.
+const CHOICES_MAX: usize = 5_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
@@ -29,6 +31,8 @@ pub enum Why {
     Traffic,
     Bytes,
     Count,
+    /// One of the other moves has become pointless.
+    TakenBack,
 }
 
 impl Why {
@@ -40,6 +44,7 @@ impl Why {
             Why::Traffic => "traffic",
             Why::Bytes => "bytes",
             Why::Count => "count",
+            Why::TakenBack => "taken_back",
         }
     }
 }
@@ -67,6 +72,8 @@ pub struct BrokerLoad {
     pub disk_bytes: u64,
     /// Of its disk, also by other programs.
     pub used_bytes: u64,
+    /// The partitions that prefer it as their leader.
+    leads: usize,
     is_open: bool,
     is_ailing: bool,
     rack: Option<String>,
@@ -138,6 +145,7 @@ struct Slot {
     lagging: Vec<BrokerId>,
     /// No operator has placed it.
     is_free: bool,
+    is_repaired: bool,
     copy_rests: bool,
     lead_rests: bool,
 }
@@ -172,6 +180,8 @@ pub(super) struct Plan {
     bytes_gap_min: f64,
     /// The largest first.
     slots: Vec<Slot>,
+    /// How many replicas of a topic each broker has.
+    of_topics: BTreeMap<TopicId, BTreeMap<BrokerId, i64>>,
     moves: Vec<PlannedMove>,
     has_moves_under_way: bool,
     /// The lake's sole writer, and the replicas that it must keep.
@@ -206,6 +216,7 @@ impl Plan {
             limits: config.disk_limits(),
             bytes_gap_min: config.bytes_gap_min as f64,
             slots: Vec::new(),
+            of_topics: BTreeMap::new(),
             moves: Vec::new(),
             has_moves_under_way: balancer.is_busy(),
             writer: owners::pinned(image),
@@ -232,6 +243,7 @@ impl Plan {
                         .filter(|id| !partition.isr.contains(id))
                         .collect(),
                     is_free: config.moves_placed || !image.placed.contains_key(&topic.id),
+                    is_repaired: balancer.repaired.contains_key(&id),
                     copy_rests: balancer.copied_ms.contains_key(&id),
                     lead_rests: balancer.led_ms.contains_key(&id),
                 };
@@ -257,9 +269,13 @@ impl Plan {
             self.kept.bytes += bytes;
         }
 
+        let of_topic = self.of_topics.entry(slot.id.topic).or_default();
+        slot.replicas.iter().for_each(|id| *of_topic.entry(*id).or_default() += 1);
+
         for (place, id) in slot.replicas.iter().enumerate() {
             self.change(*id, |load| {
                 load.replicas += 1;
+                load.leads += usize::from(place == 0);
                 load.bytes += bytes;
                 load.traffic += if place == 0 { traffic } else { 0.0 };
                 if !origin.contains(id) {
@@ -279,7 +295,7 @@ impl Plan {
     pub fn into_look(self) -> Look {
         let crowded =
             self.open().filter(|(_, load)| load.fullness() >= self.limits.roomy).map(|(id, _)| id).collect();
-        Look { moves: self.moves, brokers: self.brokers, resting: None, crowded }
+        Look { moves: self.moves, brokers: self.brokers, crowded, ..Look::default() }
     }
 
     pub fn is_at_rest(&self) -> bool {
@@ -336,6 +352,11 @@ impl Plan {
             *replica = if *replica == from { to } else { from };
         }
         slot.can_move = false;
+        slot.is_moving = true;
+
+        let of_topic = self.of_topics.entry(slot.id.topic).or_default();
+        *of_topic.entry(from).or_default() -= i64::from(copies);
+        *of_topic.entry(to).or_default() += i64::from(copies);
 
         let bytes = if copies { slot.weight.bytes } else { 0 };
         let traffic = if elects { slot.weight.traffic } else { 0.0 };
@@ -350,6 +371,7 @@ impl Plan {
 
         self.change(from, |load| {
             load.replicas -= usize::from(copies);
+            load.leads -= usize::from(elects);
             load.bytes -= bytes;
             load.used_bytes = load.used_bytes.saturating_sub(bytes);
             load.traffic -= traffic;
@@ -357,6 +379,7 @@ impl Plan {
         });
         self.change(to, |load| {
             load.replicas += usize::from(copies);
+            load.leads += usize::from(elects);
             load.bytes += bytes;
             load.used_bytes += bytes;
             load.traffic += traffic;
@@ -382,17 +405,33 @@ impl Plan {
         }
     }
 
+    fn repair(&self, slot: &Slot, dead: &BTreeSet<BrokerId>) -> Option<(BrokerId, BrokerId)> {
+        let from = slot
+            .replicas
+            .iter()
+            .copied()
+            .find(|id| slot.can_move && dead.contains(id) && slot.pinned != Some(*id))?;
+        let to =
+            self.heir(slot, from, self.limits.full).or_else(|| self.heir(slot, from, self.limits.last))?;
+        Some((from, to))
+    }
+
+    pub fn can_remake(&self, dead: &BTreeSet<BrokerId>) -> bool {
+        !dead.is_empty() && self.slots.iter().any(|slot| self.repair(slot, dead).is_some())
+    }
+
+    /// The partitions with a replica on a dead broker that no move can replace.
+    pub fn count_stranded(&self, dead: &BTreeSet<BrokerId>) -> usize {
+        let on_dead = self
+            .slots
+            .iter()
+            .filter(|slot| !slot.is_moving && slot.replicas.iter().any(|id| dead.contains(id)));
+        on_dead.filter(|slot| self.repair(slot, dead).is_none()).count()
+    }
+
     /// Makes the replicas of dead brokers again, one for each partition at a time.
     pub fn remake(&mut self, dead: &BTreeSet<BrokerId>) {
-        let pick = |plan: &Plan, slot: &Slot| {
-            let from =
-                slot.replicas.iter().copied().find(|id| dead.contains(id) && slot.pinned != Some(*id))?;
-            Some((
-                from,
-                plan.heir(slot, from, plan.limits.full)
-                    .or_else(|| plan.heir(slot, from, plan.limits.last))?,
-            ))
-        };
+        let pick = |plan: &Plan, slot: &Slot| plan.repair(slot, dead);
         if !dead.is_empty() {
             self.offer(Why::DeadBroker, pick, |_, from| {
                 format!("broker {} has been away for cluster.rebalance.dead.ms", from.0)
@@ -425,12 +464,16 @@ impl Plan {
     }
 
     fn rack_move(&self, slot: &Slot) -> Option<(BrokerId, BrokerId)> {
-        let crowded = slot
-            .replicas
-            .iter()
-            .rev()
-            .copied()
-            .filter(|from| slot.is_free && self.in_rack(slot, *from, *from) > 0);
+        (slot.is_free || slot.is_repaired).then(|| self.better_rack(slot))?
+    }
+
+    pub fn count_placed_in_one_rack(&self) -> usize {
+        let placed = self.slots.iter().filter(|slot| !slot.is_free && !slot.is_repaired);
+        placed.filter(|slot| self.better_rack(slot).is_some()).count()
+    }
+
+    fn better_rack(&self, slot: &Slot) -> Option<(BrokerId, BrokerId)> {
+        let crowded = slot.replicas.iter().rev().copied().filter(|from| self.in_rack(slot, *from, *from) > 0);
         crowded.filter(|from| slot.may_give(*from)).find_map(|from| {
             let to = self.heir(slot, from, self.limits.full)?;
             (self.in_rack(slot, from, to) < self.in_rack(slot, from, from)).then_some((from, to))
@@ -538,12 +581,50 @@ impl Plan {
                 .filter(|slot| amount(slot) <= fitting)
                 .max_by(by_amount)
                 .or_else(|| able.min_by(by_amount)),
-            Measure::Bytes => {
-                able.clone().find(|slot| amount(slot) <= fitting).or_else(|| able.clone().next_back())
+            Measure::Bytes => self
+                .most_even(giver.id, taker.id, able.clone().filter(|slot| amount(slot) <= fitting))
+                .or_else(|| able.clone().next_back()),
+            Measure::Count => {
+                let bytes_max = able.clone().next_back()?.1.weight.bytes.max(SMALL_BYTES);
+                self.most_even(
+                    giver.id,
+                    taker.id,
+                    able.rev().take_while(|(_, slot)| slot.weight.bytes <= bytes_max),
+                )
             }
-            Measure::Count => able.clone().next_back(),
         };
         best.map(|(index, _)| index)
+    }
+
+    /// The first of these partitions whose move evens out its topic and the leads, or else one of the two.
+    fn most_even<'a>(
+        &self,
+        giver: BrokerId,
+        taker: BrokerId,
+        choices: impl Iterator<Item = (usize, &'a Slot)>,
+    ) -> Option<(usize, &'a Slot)> {
+        let leads = |id| self.brokers.get(&id).map_or(0, |load| load.leads);
+        let wants_lead = leads(giver) > leads(taker) + 1;
+        let flaws = |slot: &Slot| {
+            let held = |id| self.of_topics.get(&slot.id.topic).and_then(|counts| counts.get(&id)).copied();
+            let crowds_topic = held(taker) >= held(giver);
+            let has_lead = slot.replicas.first() == Some(&giver);
+            2 * u8::from(crowds_topic) + u8::from(has_lead != wants_lead)
+        };
+
+        let mut best = None;
+        let mut fewest = u8::MAX;
+        for (index, slot) in choices.take(CHOICES_MAX) {
+            let found = flaws(slot);
+            if found < fewest {
+                best = Some((index, slot));
+                fewest = found;
+            }
+            if fewest == 0 {
+                break;
+            }
+        }
+        best
     }
 
     /// Moves from brokers above their share to those below it, while one of the two is further off than `EVEN`.
