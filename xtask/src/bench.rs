@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The files of benches/results.
-const SUITES: [&str; 21] = [
+const SUITES: [&str; 25] = [
     "broker",
     "scale",
     "cluster",
@@ -30,7 +30,11 @@ const SUITES: [&str; 21] = [
     "sql",
     "commands",
     "mirrors",
+    "quotas",
+    "tokens",
     "share",
+    "streams",
+    "balancing",
 ];
 
 /// Builds the broker alone, because together with the load generator its dependencies would get other features.

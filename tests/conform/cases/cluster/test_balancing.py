@@ -2,19 +2,23 @@
 
 import random
 import re
+import time
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
-from cases.support import programs
+from cases.support import figures, programs
+from cases.support.background import Background
 from cases.support.broker import Broker, wait_for
 from cases.support.cluster import Cluster
 from cases.support.context import Context
 from cases.support.drivers import Driver
 from cases.support.feed import Feed
 from cases.support.matrix import PARTITIONS, create, numbered, say
+from cases.support.measuring import latencies, p99
 from cases.support.progress import Progress, check_numbers
 from cases.support.variants import of_client
 
@@ -25,14 +29,14 @@ SIZES = [1 + index * 37 % 100 for index in range(40)]
 VALUE = random.Random(1).randbytes(20_000)
 
 
-def fill(cluster: Cluster) -> None:
+def fill(cluster: Cluster, times: int = 1) -> None:
     admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
     admin.create_topics([NewTopic("sized", len(SIZES), 3)])["sized"].result(30)
     producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True})
     for partition, size in enumerate(SIZES):
-        for _ in range(size):
+        for _ in range(size * times):
             producer.produce("sized", VALUE, b"%d" % partition, partition)
-    assert producer.flush(60) == 0
+    assert producer.flush(120) == 0
 
 
 def set_for_all(cluster: Cluster, name: str, value: str) -> None:
@@ -86,6 +90,12 @@ def check_sized(broker: Broker) -> None:
     assert [found.count(partition) for partition in range(len(SIZES))] == SIZES
 
 
+def copied_over_least(cluster: Cluster) -> float:
+    """No byte can reach the new broker without being copied once."""
+    copied = sum(SIZES[move.partition] for move in copies(cluster))
+    return copied / sum(size for size, ids in zip(SIZES, holders(cluster.brokers[0]), strict=True) if 4 in ids)
+
+
 @pytest.mark.case("balancing: a fourth broker gets its share by itself, under the load of {client}")
 @pytest.mark.parametrize(
     "client", [of_client("confluent-kafka"), of_client("java-4", full=True), of_client("franz-go", full=True)]
@@ -115,11 +125,39 @@ def test_fourth_broker(context: Context, client: str) -> None:
         moves = copies(cluster)
         assert all("of its share" in move.why for move in moves), moves
 
-        # No byte can reach the new broker without being copied once.
-        copied = sum(SIZES[move.partition] for move in moves)
-        least = sum(size for size, ids in zip(SIZES, holders(cluster.brokers[0]), strict=True) if 4 in ids)
-        assert 0 < copied <= 1.5 * least, moves
-        context.note(f"shares {shares(cluster)}; {copied / least:.2f}x the least bytes, in {len(moves)} moves")
+        assert 0 < copied_over_least(cluster) <= 1.5, moves
+
+
+@pytest.mark.case("balancing: figures of a fourth broker that is filled")
+@pytest.mark.full
+@pytest.mark.alone
+@pytest.mark.limit(900)
+def test_figures(context: Context, folder: str) -> None:
+    with Cluster(figures.program(context), Path(folder), SETTINGS) as cluster:
+        fill(cluster, 20)
+        AdminClient({"bootstrap.servers": cluster.bootstrap}).create_topics([NewTopic("hot", 1, 3)])["hot"].result(30)
+        # The first pass lets the disk calm down.
+        at_rest = [p99(latencies(cluster.bootstrap, 15)) for _ in range(2)][-1]
+
+        def wait_even() -> None:
+            # Seldom, because each look costs the brokers and the producer's process time.
+            while not is_even(cluster):
+                time.sleep(1)
+
+        cluster.add()
+        wait_for("the first move", lambda: copies(cluster))
+        filling = Background(wait_even)
+        beside = p99(latencies(cluster.bootstrap, 600, filling.outcome.done))
+        filling.join()
+        stop_balancing(cluster)
+
+        figures.note(
+            context,
+            "a fourth broker gets its share of 800 MB in three copies",
+            ("bytes copied, over the least possible", 100 * copied_over_least(cluster), "%"),
+            ("a producer's p99 before", at_rest, "ms"),
+            ("its p99 meanwhile", beside, "ms"),
+        )
 
 
 @pytest.mark.case("balancing: a dead broker's replicas are made again, once balancing is on")

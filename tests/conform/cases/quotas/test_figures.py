@@ -100,15 +100,11 @@ def percents_off(context: Context, address: str) -> dict[str, float]:
         return {name: 100 * ((count() - before[name]) / allowed - 1) for name, count in counts.items()}
 
 
-def program(context: Context) -> str:
-    return str(context.values.get("released_broker") or context.binary)
-
-
 @pytest.mark.case("quotas: figures of each client's rate beside Apache Kafka")
 @pytest.mark.needs("java", "go")
 @pytest.mark.limit(600)
 def test_rates(context: Context, folder: str) -> None:
-    with Broker(program(context), folder, ["lake.mode=off"]) as broker:
+    with Broker(figures.program(context), folder, ["lake.mode=off"]) as broker:
         ours = percents_off(context, broker.bootstrap)
 
     port = free_port()
@@ -142,7 +138,7 @@ def flooding(address: str, client_id: str) -> Iterator[None]:
 @pytest.mark.needs("kcat")
 @pytest.mark.limit(600)
 def test_neighbour(context: Context, folder: str) -> None:
-    with Broker(program(context), folder, ["lake.mode=off"]) as broker:
+    with Broker(figures.program(context), folder, ["lake.mode=off"]) as broker:
         create(broker.bootstrap, "hot")
         create(broker.bootstrap, "flood", retention_bytes=100_000_000, segment_bytes=100_000_000)
 

@@ -12,11 +12,10 @@ import pytest
 
 from cases.share_groups.members import FRANZ, NEEDS, Queues
 from cases.support import figures
-from cases.support.apache_kafka import answers, kafka
+from cases.support.apache_kafka import measured_kafka
 from cases.support.broker import Broker, wait_for
 from cases.support.context import Context
 from cases.support.drivers import Driver
-from cases.support.ports import free_port
 from cases.support.speed import cpu_of
 
 RECORDS = int(os.environ.get("SHARE_RECORDS", "1000000"))
@@ -62,19 +61,12 @@ def cpu_seconds(queues: Queues, pid: int, in_fetch: int) -> float:
 @pytest.mark.alone
 @pytest.mark.limit(1800)
 def test_cpu(context: Context, folder: str) -> None:
-    with Broker(context.values.get("released_broker") or context.binary, folder, ["lake.mode=off"]) as broker:
+    with Broker(figures.program(context), folder, ["lake.mode=off"]) as broker:
         ours = {in_fetch: cpu_seconds(Queues(context, broker.address), broker.process.pid, in_fetch) for in_fetch in PASSES}
 
-    # The suite's JVMs have only the first compiler, which would be unfair to Kafka.
-    command = context.values["newest_java_command"]
-    context.values["warm_java_command"] = [word for word in command if "TieredStopAtLevel" not in word]
-    port = free_port()
     one_replica = {f"share.coordinator.state.topic.{name}": 1 for name in ("replication.factor", "min.isr")}
-    with kafka(context, port, "warm_java_command", more=one_replica) as peer:
-        peer.wait_for("Kafka to answer", lambda: answers(port), 120)
-        queues = Queues(context, f"127.0.0.1:{port}")
-        theirs = {in_fetch: cpu_seconds(queues, peer.process.pid, in_fetch) for in_fetch in PASSES}
-        peer.kill()
+    with measured_kafka(context, more=one_replica) as peer:
+        theirs = {in_fetch: cpu_seconds(Queues(context, peer.address), peer.pid, in_fetch) for in_fetch in PASSES}
 
     for system, found in (("Lipno", ours), ("Kafka", theirs)):
         metrics = [(f"{in_fetch} in a fetch", seconds, "CPU-s") for in_fetch, seconds in found.items()]

@@ -1,7 +1,11 @@
 """An Apache Kafka of one's own."""
 
+import contextlib
 import subprocess
+from collections.abc import Iterator
+from typing import Any, NamedTuple
 
+from cases.support.context import Context
 from cases.support.ports import free_port
 from cases.support.programs import Program
 
@@ -14,6 +18,11 @@ IN_A_CLUSTER = {
 }
 
 
+class MeasuredPeer(NamedTuple):
+    address: str
+    pid: int
+
+
 def answers(port):
     import socket
 
@@ -24,6 +33,19 @@ def answers(port):
             return len(s.recv(8)) > 3
     except OSError:
         return False
+
+
+@contextlib.contextmanager
+def measured_kafka(context: Context, *options: str, **arguments: Any) -> Iterator[MeasuredPeer]:
+    """The newest Kafka, with all of the JVM's compilers. The suite's other JVMs have only the first, which would be unfair."""
+    java, *words = context.values["newest_java_command"]
+    context.values["warm_java_command"] = [java, *options, *(word for word in words if "TieredStopAtLevel" not in word)]
+
+    port = free_port()
+    with kafka(context, port, "warm_java_command", **arguments) as peer:
+        peer.wait_for("Kafka to answer", lambda: answers(port), 120)
+        yield MeasuredPeer(f"127.0.0.1:{port}", peer.process.pid)
+        peer.kill()
 
 
 def kafka(context, port, java="java_command", node=1, voters=(), secured=None, more=None):

@@ -28,3 +28,8 @@ def note(context: Context, what: str, *metrics: Metric, system: str = "Lipno") -
     context.note(shown(system, what, list(metrics)))
     file = os.environ.get("FIGURES_FILE")
     write(Path(file) if file else None, system, what, list(metrics))
+
+
+def program(context: Context) -> str:
+    """The broker to measure."""
+    return str(context.values.get("released_broker") or context.binary)
