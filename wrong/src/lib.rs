@@ -326,6 +326,12 @@ pub enum Rule {
     AbortedRecordLent,
     /// A connection that closes ends the share session that has replaced its own.
     OldConnectionClosesSession,
+    /// A share partition's first start is stored only with its first change.
+    FirstStartUnstored,
+    /// A streams group's records count only after the record of the group itself.
+    ReplayInOneOrder,
+    /// A streams group's internal topics are created without the caller's right.
+    InternalTopicsWithoutRight,
     /// An active task is given to a member before its owner has let go.
     ActiveTaskHasTwoOwners,
     /// A member of a streams group commits for a task that it has lost.

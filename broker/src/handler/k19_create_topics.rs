@@ -160,7 +160,9 @@ pub(super) async fn create_one(
     topic: &CreatableTopic,
     partitions_left: &mut usize,
 ) -> Result<(), Failed> {
-    creator.topic_name(Op::Create, &topic.name).map_err(topic_admin::refused)?;
+    if !wrong::is(wrong::Rule::InternalTopicsWithoutRight) {
+        creator.topic_name(Op::Create, &topic.name).map_err(topic_admin::refused)?;
+    }
 
     let created = create(broker, head, creator, topic, None, partitions_left).await;
     head.access(broker).changed(Op::Create, Kind::Topic, &topic.name, "", topic_admin::code_of(&created));

@@ -4,7 +4,9 @@ use super::{Coordinator, EndedTxn, Entry, Loaded};
 use crate::clock::Now;
 use crate::groups::Group;
 use crate::groups::consumer::Change;
+use crate::groups::journal::RecordKey;
 use std::collections::{BTreeMap, BTreeSet};
+use wrong::Rule;
 
 impl<T> Coordinator<T> {
     /// Takes the records of one partition, in order: later ones win, tombstones remove, transactions count when they end.
@@ -56,6 +58,9 @@ impl<T> Coordinator<T> {
                 }
                 Loaded::Record { entry: Entry::Journaled { group, record }, .. } => {
                     let values = journals.entry(group).or_default();
+                    if wrong::is(Rule::ReplayInOneOrder) && record.key == RecordKey::StreamsGroup {
+                        values.clear();
+                    }
                     match record.value {
                         Some(value) => values.insert(record.key, value),
                         None => values.remove(&record.key),

@@ -377,7 +377,7 @@ impl World {
     }
 
     /// Another coordinator reads the records back, in any order.
-    fn fail_over(&mut self, rng: &mut Rng) {
+    fn fail_over(&mut self, rng: &mut Rng) -> Result<(), &'static str> {
         let before = self.view();
         let loaded = |(key, value): (_, &Option<_>)| Loaded::Record {
             at: 0,
@@ -390,10 +390,10 @@ impl World {
         self.coordinator = coordinator();
         self.coordinator.load(self.now, 0, all);
         let after = self.view();
-        assert_eq!(
-            (after.epochs, after.topology, after.members),
-            (before.epochs, before.topology, before.members)
-        );
+        let is_same = after.epochs == before.epochs
+            && after.topology == before.topology
+            && after.members == before.members;
+        is_same.then_some(()).ok_or("another group after the replay")
     }
 
     fn check_owners(&self) -> Result<(), &'static str> {
@@ -464,7 +464,7 @@ fn history(seed: u64) -> Result<(), &'static str> {
             0..3 if world.threads.len() < 6 => world.start(&format!("thread-{step}"), rng.index(3)),
             3 if world.threads.len() > 1 => world.leave(&id),
             4 if world.threads.len() > 1 && rng.one_in(3) => drop(world.threads.remove(&id)),
-            5 => world.fail_over(&mut rng),
+            5 => world.fail_over(&mut rng)?,
             6..11 => world.check_commits(&mut rng)?,
             11..20 => world.stop_revoked(&id),
             _ => world.beat(&id, rng.one_in(5)),
@@ -483,9 +483,11 @@ fn random_members_never_share_a_task_and_settle() {
 
 #[test]
 fn the_random_members_find_the_wrong_rules() {
-    for (rule, fault) in
-        [(Rule::ActiveTaskHasTwoOwners, "two owners"), (Rule::FencedStreamsMemberCommits, "a fenced commit")]
-    {
+    for (rule, fault) in [
+        (Rule::ActiveTaskHasTwoOwners, "two owners"),
+        (Rule::FencedStreamsMemberCommits, "a fenced commit"),
+        (Rule::ReplayInOneOrder, "another group after the replay"),
+    ] {
         wrong::set(Some(rule), None);
         let is_found = (0..150).any(|seed| history(seed) == Err(fault));
         wrong::set(None, None);

@@ -165,7 +165,8 @@ class Queues:
 
         with DrivenMember(self.context, library, bootstrap=self.bootstrap, group=group, topic=topic, **arguments) as driven:
             yield driven
-            driven.leave(60)
+            if driven.process.poll() is None or not may_complain:
+                driven.leave(60)
             assert may_complain or not driven.complaints(), f"{driven.shown} complains: {driven.complaints()[:10]}"
 
 

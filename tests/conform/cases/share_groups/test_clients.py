@@ -1,5 +1,7 @@
 """Java, librdkafka and franz-go as members of share groups."""
 
+import contextlib
+import signal
 import time
 from collections import defaultdict
 from collections.abc import Iterator
@@ -19,12 +21,14 @@ from cases.share_groups.members import (
     LIBRDKAFKA,
     NEEDS,
     DrivenMember,
+    Member,
     Queues,
     as_written,
     first_poll,
     values,
     work,
 )
+from cases.support.background import Background
 from cases.support.broker import Broker, wait_for
 from cases.support.cluster import Cluster
 from cases.support.cold import COLD, QUICK, wait_released
@@ -202,6 +206,95 @@ def test_first_start(context: Context, brief: Broker) -> None:
     queues.send("jobs", ["added"], 1)
     with queues.member(LIBRDKAFKA, "latest", "jobs") as member:
         assert values(work(member, 2)) == ["new", "added"]
+
+
+@contextlib.contextmanager
+def brief_brokers(context: Context, size: int, name: str, env: dict[str, str]) -> Iterator[list[Broker]]:
+    if size == 1:
+        with Broker(context.binary, context.work / name, BRIEF, env) as broker:
+            yield [broker]
+        return
+
+    with Cluster(context.binary, context.work / name, BRIEF, envs=[env] * 3) as cluster:
+        yield cluster.brokers
+
+
+def outlasts_kill(context: Context, library: str, brokers: list[Broker]) -> bool:
+    """Whether the first record that a group with the default start got comes again, after its member and the brokers died."""
+    queues = Queues(context, *brokers)
+    queues.create("jobs")
+
+    def offsets(member: Member) -> list[int]:
+        queues.send("jobs", ["job"])
+        return [delivery.offset for delivery in member.poll()]
+
+    with queues.member(library, "g", "jobs", may_complain=True) as member:
+        first = min(wait_for("a record", lambda: offsets(member)))
+        for broker in brokers:
+            broker.kill()
+        # It must not give its records back, which would be the first change.
+        if isinstance(member, DrivenMember):
+            member.crash()
+    for starting in [Background(broker.start) for broker in brokers]:
+        starting.join()
+
+    with queues.member(library, "g", "jobs", may_complain=True) as member:
+        return bool(min(wait_for("a record", lambda: offsets(member))) <= first)
+
+
+@pytest.mark.case("share groups: what {library} got first comes again after a kill of {size} brokers")
+@pytest.mark.full
+@pytest.mark.parametrize("size", [1, 3])
+@pytest.mark.parametrize("library", LIBRARIES)
+def test_first_delivery(context: Context, library: str, size: int) -> None:
+    context.allow_lost_connections()
+    with brief_brokers(context, size, "brokers", {}) as brokers:
+        assert outlasts_kill(context, library, brokers)
+
+
+@pytest.mark.case("share groups: a first start that is not stored is found")
+def test_unstored_first_start(context: Context) -> None:
+    context.allow_lost_connections()
+    for name, env, is_right in [("right", {}, True), ("wrong", {"CRASH_TEST_WRONG": "FirstStartUnstored"}, False)]:
+        with brief_brokers(context, 1, name, env) as brokers:
+            assert outlasts_kill(context, FRANZ, brokers) == is_right
+
+
+@contextlib.contextmanager
+def frozen(member: Member) -> Iterator[None]:
+    """Java and franz-go fetch by themselves, and would get their own records again."""
+    if not isinstance(member, DrivenMember):
+        yield
+        return
+
+    member.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        member.process.send_signal(signal.SIGCONT)
+
+
+@pytest.mark.case("share groups: the lock of {library} ends, and its late acknowledgement is refused, on {size} brokers")
+@pytest.mark.full
+@pytest.mark.parametrize("size", [1, 3])
+@pytest.mark.parametrize("library", LIBRARIES)
+def test_lock_ends(context: Context, library: str, size: int) -> None:
+    with brief_brokers(context, size, "brokers", {}) as brokers:
+        queues = Queues(context, *brokers)
+        queues.create("jobs")
+        queues.send("jobs", ["a", "b"])
+        # Longer than a fetch waits that the member has sent ahead.
+        queues.configure("g", share_record_lock_duration_ms="10000")
+
+        with queues.member(library, "g", "jobs", may_complain=True) as slow:
+            assert [delivery.count for delivery in first_poll(slow)] == [1, 1]
+            with queues.member(LIBRDKAFKA, "g", "jobs") as other:
+                with frozen(slow):
+                    queues.configure("g", share_record_lock_duration_ms="60000")
+                    assert [delivery.count for delivery in first_poll(other)] == [2, 2]
+                assert slow.acknowledge(["reject"] * 2)[0]
+                assert other.acknowledge(["accept"] * 2) == {0: ""}
+        wait_finished(context, brokers[0], "g")
 
 
 @pytest.mark.case("share groups: {library} follows added partitions, deleted records and a topic that is made anew")

@@ -237,8 +237,7 @@ def test_empty_group(context: Context) -> None:
         assert (app.listed(), app.committed()) == ([], ([], []))
 
 
-@pytest.mark.case("streams: internal topics are created only with the right to")
-def test_create_right(context: Context) -> None:
+def check_create_right(context: Context, name: str, env: dict[str, str]) -> None:
     open_but_for_acls = [
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
@@ -249,7 +248,7 @@ def test_create_right(context: Context) -> None:
     on += [{"ResourceType": 4, "ResourceName": "kafka-cluster", "ResourcePatternType": 3}]
 
     with (
-        Broker(context.binary, context.work / "broker", [*QUICK, *open_but_for_acls]) as broker,
+        Broker(context.binary, context.work / name, [*QUICK, *open_but_for_acls], env) as broker,
         contextlib.closing(App(broker.bootstrap, "app")) as app,
     ):
         for source in ("app-stream", "app-table"):
@@ -259,10 +258,17 @@ def test_create_right(context: Context) -> None:
 
         assert app.join("member") == 0
         statuses = {status["StatusCode"]: status["StatusDetail"] for status in app.send("member")["Status"]}
+        assert sorted(app.internal_topics()) == ["app-stream", "app-table"], "made without the right"
         assert "cannot be created" in statuses[MISSING_INTERNAL], statuses
-        assert sorted(app.internal_topics()) == ["app-stream", "app-table"]
 
         topics_denied = {"ResourceTypeFilter": 2, "ResourceNameFilter": "app-", "PatternTypeFilter": 4, **rules[1]}
         assert not codes(app.wire("DeleteAcls", 3, Filters=[topics_denied | {"PrincipalFilter": None, "HostFilter": None}]))
         wait_for("all tasks", lambda: app.settled()["active"] == 6)
         assert len(app.internal_topics()) == 5
+
+
+@pytest.mark.case("streams: internal topics are created only with the right to")
+def test_create_right(context: Context) -> None:
+    check_create_right(context, "broker", {})
+    with pytest.raises(AssertionError, match="made without the right"):
+        check_create_right(context, "wrong", {"CRASH_TEST_WRONG": "InternalTopicsWithoutRight"})
