@@ -1,4 +1,4 @@
-//! Periodic work: retention, `flush.ms`, expiry of idle producers, and disk checks.
+//! Periodic work: retention, `flush.ms`, expiry of idle producers, disk checks, and the watch over dead letters.
 //!
 //! Invariants:
 //! - Deletion runs on the log dirs' threads, so nothing here waits for a disk.
@@ -24,7 +24,8 @@ const METERS_CHECK: Duration = Duration::from_secs(10);
 
 /// Runs until the returned task is aborted.
 pub fn start(broker: Arc<Broker>) -> tokio::task::JoinHandle<()> {
-    tokio::spawn(run(broker))
+    let letters = crate::share_groups::watch::run(broker.clone());
+    tokio::spawn(async { tokio::join!(run(broker), letters).0 })
 }
 
 async fn run(broker: Arc<Broker>) {

@@ -260,6 +260,26 @@ groups:
         annotations:
           summary: "The source of {{ $labels.mirror }} has deleted records of {{ $labels.topic }} before they were copied"
           runbook: docs/operate/troubleshoot.md#mirrors
+      - alert: LipnoShareGroupStandsStill
+        expr: lipno_troubles{kind="share_groups"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A share group on {{ $labels.instance }} cannot store its state or write its dead letters"
+          runbook: docs/operate/troubleshoot.md#other-messages
+      - alert: LipnoShareGroupLosesRecords
+        expr: increase(lipno_share_missed_offsets_total[1h]) > 0 or increase(lipno_dead_letters_dropped_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A share group has lost records or dead letters; the log of {{ $labels.instance }} names it"
+          runbook: docs/operate/troubleshoot.md#other-messages
+      - alert: LipnoIssuerAway
+        expr: lipno_troubles{kind="issuer"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the keys of the issuer of tokens"
+          runbook: docs/operate/identity-provider.md#when-tokens-end-and-keys-change
       - alert: LipnoCertificateExpires
         expr: lipno_tls_expiry_seconds < 7 * 86400
         for: 1m

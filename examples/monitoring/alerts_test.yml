@@ -489,3 +489,41 @@ tests:
             exp_annotations:
               summary: "The source of old has deleted records of slow before they were copied"
               runbook: docs/operate/troubleshoot.md#mirrors
+
+  - name: share groups and the issuer of tokens
+    interval: 1m
+    input_series:
+      - {series: 'lipno_troubles{job="lipno", instance="a", kind="share_groups"}', values: 0x19 1x60}
+      - {series: 'lipno_troubles{job="lipno", instance="a", kind="issuer"}', values: 0x19 1x60}
+      - {series: 'lipno_share_missed_offsets_total{job="lipno", instance="a"}', values: 0x19 7x60}
+      - {series: 'lipno_dead_letters_dropped_total{job="lipno", instance="a"}', values: 0x19 1x60}
+      - {series: 'lipno_dead_letters_dropped_total{job="lipno", instance="b"}', values: 0x19 1x60}
+    alert_rule_test:
+      - {alertname: LipnoShareGroupStandsStill, eval_time: 21m}
+      - {alertname: LipnoShareGroupLosesRecords, eval_time: 15m}
+      - {alertname: LipnoIssuerAway, eval_time: 25m}
+      - alertname: LipnoShareGroupStandsStill
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, kind: share_groups, severity: warning}
+            exp_annotations:
+              summary: "A share group on a cannot store its state or write its dead letters"
+              runbook: docs/operate/troubleshoot.md#other-messages
+      - alertname: LipnoShareGroupLosesRecords
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: critical}
+            exp_annotations:
+              summary: "A share group has lost records or dead letters; the log of a names it"
+              runbook: docs/operate/troubleshoot.md#other-messages
+          - exp_labels: {job: lipno, instance: b, severity: critical}
+            exp_annotations:
+              summary: "A share group has lost records or dead letters; the log of b names it"
+              runbook: docs/operate/troubleshoot.md#other-messages
+      - alertname: LipnoIssuerAway
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, kind: issuer, severity: warning}
+            exp_annotations:
+              summary: "a cannot read the keys of the issuer of tokens"
+              runbook: docs/operate/identity-provider.md#when-tokens-end-and-keys-change

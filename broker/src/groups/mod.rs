@@ -15,6 +15,7 @@ use crate::request::Head;
 pub use forward::commit_anywhere;
 use protocol::ErrorCode;
 use rules::coordinator::{Asker, Unread};
+use rules::groups::coordinator::letters::LetterReport;
 pub use rules::groups::coordinator::{
     CommitItem, CommitRequest, EndedTxn, GroupView, OffsetList, Reply, Request, SyncRequest,
 };
@@ -54,6 +55,14 @@ impl Groups {
     pub async fn all_offsets(&self) -> Result<Vec<(String, OffsetList)>, ErrorCode> {
         match self.ask(Request::AllOffsets).await? {
             Reply::AllOffsets(all) => Ok(all),
+            other => mismatch(other),
+        }
+    }
+
+    /// Of the share groups that this broker coordinates.
+    pub async fn letter_report(&self) -> Result<LetterReport, ErrorCode> {
+        match self.ask(Request::Letters).await? {
+            Reply::Letters(report) => Ok(report),
             other => mismatch(other),
         }
     }

@@ -159,6 +159,8 @@ impl Metrics {
         // Create the series at zero, because an alert sees the first fault only if its series existed before.
         table::LAKE_ERRORS.counter(&[]).increment(0);
         table::LAKE_FOREIGN_COMMITS.counter(&[]).increment(0);
+        table::DEAD_LETTERS_DROPPED.counter(&[]).increment(0);
+        table::SHARE_MISSED.counter(&[]).increment(0);
         table::REQUEST_MEMORY_WAITS.counter(&[]).increment(0);
         table::REQUEST_MEMORY_CUT_OFF.counter(&[]).increment(0);
         [Full::Groups, Full::Transactions, Full::Producers]

@@ -67,11 +67,15 @@ table! {
     CONSUMER_LAG: Gauge "lipno_consumer_lag" ["group" "topic" "partition"]
         "Records between a group's committed offset, or a share group's oldest unfinished record, and the high watermark";
     BALANCER_MOVES: Counter "lipno_balancer_moves_total" ["goal"]
-        "Moves that this broker has begun as the controller; the goal is racks, dead_broker, full_disk, traffic, bytes or count";
+        "Moves that this broker has begun as the controller; the goal is racks, dead_broker, full_disk, traffic, bytes, count or taken_back";
     SHARE_SESSIONS: Gauge "lipno_share_sessions" []
         "Members of share groups that fetch from this broker";
     DEAD_LETTERS: Counter "lipno_dead_letters_total" ["topic"]
         "Letters that share groups have written to a dead-letter topic";
+    DEAD_LETTERS_DROPPED: Counter "lipno_dead_letters_dropped_total" []
+        "Waiting letters that a reset, a deletion or a change of their group's config has dropped; the log names the group";
+    SHARE_MISSED: Counter "lipno_share_missed_offsets_total" []
+        "Offsets that were deleted before a share group had finished them; the log names the group";
     TOPIC_BYTES_IN: Counter "lipno_topic_bytes_in_total" ["topic"]
         "Bytes of record batches produced to a topic";
     TOPIC_RECORDS_IN: Counter "lipno_topic_records_in_total" ["topic"]

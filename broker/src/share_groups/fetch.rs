@@ -133,7 +133,7 @@ impl Round<'_> {
         let read = Stretch::read(Asker { broker, mailbox: &visit.seat.mailbox }, &led.replica, wanted).await;
         let log_start = led.replica.first();
         if wanted.from < log_start {
-            lending.with(broker, |partition, _| partition.follow_log_start(log_start));
+            lending.with(broker, |partition, _| lending.miss(partition.follow_log_start(log_start)));
             self.has_moved = true;
             return Ok(None);
         }

@@ -23,6 +23,7 @@ const PAUSE_MS_MAX: i64 = 1_000;
 const UNTOLD_MS: i64 = 10_000;
 /// A lending that nobody has fetched from for so long is dropped, once it holds nothing.
 const IDLE_MS: i64 = 60_000;
+const MISSES_TOLD_EVERY_MS: i64 = 60_000;
 const LOOK_MS_MAX: i64 = 5_000;
 /// For so long fetches are told that the group lacks the partition, before the coordinator is asked again.
 const UNKNOWN_FOR: Duration = Duration::from_secs(1);
@@ -38,6 +39,8 @@ pub(super) async fn run(broker: Arc<Broker>, lending: Arc<Lending>) {
         ended = keeper.keep() => ended,
         never = letters::run(&broker, &lending) => never,
     };
+
+    lending.tell_misses();
 
     // A fetch that is woken must find the lending gone, so that it makes a new one.
     if why != ErrorCode::GROUP_ID_NOT_FOUND {
@@ -142,14 +145,19 @@ impl Keeper<'_> {
 
         let mut number = 0_i32;
         let mut stored = 0;
+        let mut quiet_until_ms = i64::MIN;
         loop {
             self.check_leader()?;
             let now_ms = broker.clock.mono_ms();
             let step = lending.with(broker, |partition, settings| {
                 partition.expire(now_ms, settings);
-                partition.follow_log_start(lending.replica.first());
+                lending.miss(partition.follow_log_start(lending.replica.first()));
                 Step::of(partition, stored, now_ms + i64::from(settings.config.lock_ms).min(LOOK_MS_MAX))
             });
+
+            if now_ms >= quiet_until_ms && lending.tell_misses() {
+                quiet_until_ms = now_ms + MISSES_TOLD_EVERY_MS;
+            }
 
             match step.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)? {
                 Step::Store { version, state } => {

@@ -7,6 +7,7 @@
 use super::{Led, LendingKey};
 use crate::broker::Broker;
 use crate::log_text;
+use crate::metrics::table;
 use crate::replicas::Replica;
 use parking_lot::Mutex;
 use protocol::ErrorCode;
@@ -14,6 +15,7 @@ use replica::partition::wake::Mailbox;
 use rules::groups::share::ShareSettings;
 use rules::groups::share::partition::SharePartition;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use tokio::sync::{Notify, watch};
 
 /// What has become of the partition's versions.
@@ -55,6 +57,8 @@ pub(super) struct Lending {
     pub changed: Notify,
     pub progress: watch::Sender<Progress>,
     pub troubles: Mutex<Troubles>,
+    /// Unfinished offsets that were deleted, and that the broker's log has not told of yet.
+    untold_misses: AtomicI64,
 }
 
 impl Inner {
@@ -82,6 +86,7 @@ impl Lending {
             changed: Notify::new(),
             progress: watch::Sender::default(),
             troubles: Mutex::default(),
+            untold_misses: AtomicI64::new(0),
         }
     }
 
@@ -93,6 +98,29 @@ impl Lending {
         let troubles = self.troubles.lock();
         let why = troubles.storing.as_ref().or(troubles.letters.as_ref())?;
         Some(format!("group {} in topic {}: {why}", log_text::logged(&self.key.group), self.topic_name))
+    }
+
+    /// So many offsets were deleted before the group had finished them.
+    pub fn miss(&self, count: i64) {
+        if count > 0 {
+            table::SHARE_MISSED.counter(&[]).increment(count as u64);
+            self.untold_misses.fetch_add(count, Ordering::Relaxed);
+            self.changed.notify_one();
+        }
+    }
+
+    /// Returns whether there were any.
+    pub fn tell_misses(&self) -> bool {
+        let count = self.untold_misses.swap(0, Ordering::Relaxed);
+        if count > 0 {
+            tracing::warn!(
+                "group {}: {count} offsets of {}-{} were deleted before the group had finished them",
+                log_text::logged(&self.key.group),
+                self.topic_name,
+                self.key.place.partition
+            );
+        }
+        count > 0
     }
 
     pub fn begin(&self, partition: SharePartition, now_ms: i64) {

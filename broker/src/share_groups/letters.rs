@@ -11,7 +11,7 @@ use crate::browse::batches::{BatchSource, Seen};
 use crate::coordinator::append::append_checked;
 use crate::metrics::table;
 use crate::topics::TopicEntry;
-use crate::{limits, topic_admin};
+use crate::{limits, log_text, topic_admin};
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::ids::TopicId;
@@ -108,6 +108,10 @@ impl Letters<'_> {
         Some(self.open.front()?.offsets.start).filter(|_| self.batch.len() < BATCH_BYTES)
     }
 
+    fn count(&self) -> i64 {
+        self.written.iter().map(|offsets| offsets.end - offsets.start).sum()
+    }
+
     fn add(&mut self, original: Option<&Seen<'_>>) {
         let Some(run) = self.open.front_mut() else { return };
         let offset = run.offsets.start;
@@ -141,15 +145,19 @@ impl Letters<'_> {
         self.open.pop_front_if(|run| run.offsets.is_empty());
     }
 
-    /// Adds the letters of offsets below `end` without their records, which compaction has removed or which cannot be read.
+    /// Adds the letters of offsets below `end` without their records, which are gone or cannot be read.
     fn add_bare(&mut self, end: i64) {
         while self.next().is_some_and(|next| next < end) {
             self.add(None);
         }
     }
 
-    async fn add_copies(&mut self, broker: &Broker) -> Result<(), String> {
-        let Some(first) = self.next() else { return Ok(()) };
+    /// Returns how many letters lack their copy, because retention has deleted the record.
+    async fn add_copies(&mut self, broker: &Broker) -> Result<i64, String> {
+        self.add_bare(self.lending.replica.first());
+        let deleted = self.count();
+
+        let Some(first) = self.next() else { return Ok(deleted) };
         let _one_of_few = READERS.acquire().await;
         let replica = &*self.lending.replica;
         let source = BatchSource { broker, replica, end: replica.ends().high_watermark };
@@ -168,8 +176,16 @@ impl Letters<'_> {
         // Producers' compressed batches are stored unchecked, and one that cannot be read would hold the group for ever.
         let covered = batches.visit_or(copy, |_| Ok(()))?;
         self.add_bare(covered.end);
-        Ok(())
+        Ok(deleted)
     }
+}
+
+pub(super) fn tell_dropped(group: &str, count: i64, because: &str) {
+    table::DEAD_LETTERS_DROPPED.counter(&[]).increment(count as u64);
+    tracing::warn!(
+        "group {}: {count} waiting dead letters are dropped, because {because}",
+        log_text::logged(group)
+    );
 }
 
 /// Writes one batch, and returns the offsets that it has the letters of.
@@ -179,8 +195,9 @@ async fn write(
     settings: &ShareSettings,
     open: VecDeque<DeadRun>,
 ) -> Result<Vec<Range<i64>>, String> {
-    // The group has given up its dead-letter topic meanwhile.
     let Some(name) = &settings.dead_letter_topic else {
+        let count = open.iter().map(|run| run.offsets.end - run.offsets.start).sum();
+        tell_dropped(&lending.key.group, count, "it no longer has a dead-letter topic");
         return Ok(open.into_iter().map(|run| run.offsets).collect());
     };
     let topic = queue(broker, name).await?;
@@ -191,18 +208,20 @@ async fn write(
     let now_ms = broker.clock.now().wall_ms;
     let mut letters =
         Letters { lending, now_ms, open, batch: BatchBuilder::new(Codec::None), written: Vec::new() };
+    let mut deleted = 0;
     match settings.copies_records {
-        true => letters.add_copies(broker).await?,
+        true => deleted = letters.add_copies(broker).await?,
         false => letters.add_bare(i64::MAX),
     }
 
+    let count = letters.count();
     let batch = letters.batch.finish().map_err(|why| why.to_string())?;
     link::append(broker, leader, place, batch)
         .await
         .map_err(|code| format!("the topic {name} answers {}", code.name()))?;
 
-    let count: i64 = letters.written.iter().map(|offsets| offsets.end - offsets.start).sum();
     table::DEAD_LETTERS.counter(&[name]).increment(count as u64);
+    lending.miss(deleted);
     Ok(letters.written)
 }
 

@@ -1,12 +1,12 @@
 //! What share groups need of other brokers: the coordinator loads and stores a partition's state, the leader of a dead-letter topic
-//! appends, and leaders tell their ends. If that broker is this one, no frame is made.
+//! appends, and leaders tell their ends and resume waiting letters. If that broker is this one, no frame is made.
 //!
 //! ```text
 //! request: length i32, key ff fe, correlation i32, operation i8, ShareSnapshotKey, ShareSnapshotValue or a batch
 //! answer:  length i32, correlation i32, error code i16, after a load ShareSnapshotValue
 //! ```
 
-use super::{LendingKey, letters};
+use super::{LendingKey, ShareGroups, letters};
 use crate::broker::Broker;
 use crate::groups::Request;
 use crate::groups::journaled::{self, Answer, Call, ShareCall};
@@ -28,6 +28,7 @@ pub const KEY: [u8; 2] = [0xff, 0xfe];
 const LOAD: u8 = 0;
 const STORE: u8 = 1;
 const APPEND: u8 = 2;
+const RESUME: u8 = 3;
 /// A state may be written again, so a coordinator that hangs is given up early.
 const STATE_WAIT: Duration = Duration::from_secs(2);
 const APPEND_WAIT: Duration = Duration::from_secs(30);
@@ -186,7 +187,18 @@ pub(super) async fn append(
     call(broker, to, &body, APPEND_WAIT).await.map(drop)
 }
 
-async fn serve(broker: &Broker, request: &Bytes) -> Result<Option<ShareState>, ErrorCode> {
+/// Has the partition's leader write the group's waiting dead letters.
+pub(super) async fn resume(broker: &Arc<Broker>, group: &str, place: Place) -> Result<(), ErrorCode> {
+    let topic = broker.topics.by_id(TopicId(place.topic)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+    let (to, _) = topic.leader(place.partition).ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
+    if to == broker.me {
+        return ShareGroups::resume(broker, group, place);
+    }
+
+    call(broker, to, &body(RESUME, group, place), STATE_WAIT).await.map(drop)
+}
+
+async fn serve(broker: &Arc<Broker>, request: &Bytes) -> Result<Option<ShareState>, ErrorCode> {
     let unreadable = |_: DecodeError| ErrorCode::INVALID_REQUEST;
     let mut reader = Reader::new(request);
     let operation = reader.i8().map_err(unreadable)? as u8;
@@ -195,6 +207,7 @@ async fn serve(broker: &Broker, request: &Bytes) -> Result<Option<ShareState>, E
 
     match operation {
         APPEND => letters::append(broker, place, request.slice(reader.position()..)).await.map(|()| None),
+        RESUME => ShareGroups::resume(broker, &key.group_id, place).map(|()| None),
         LOAD | STORE => {
             let state =
                 ShareState::of_snapshot(&ShareSnapshotValue::decode(&mut reader, 0).map_err(unreadable)?);

@@ -5,7 +5,7 @@
 //! - No lock of this module is held together with a log's.
 //!
 //! A request takes its turn in a `session`, and then `acknowledge`s and `fetch`es. Each `lending` has a `keeper`, which stores its
-//! state over the `link` to the coordinator, ends its locks, and writes its dead `letters`.
+//! state over the `link` to the coordinator, ends its locks, and writes its dead `letters`, which the coordinator `watch`es.
 
 pub mod acknowledge;
 pub mod fetch;
@@ -15,6 +15,7 @@ pub(crate) mod letters;
 pub(crate) mod link;
 mod read;
 pub mod session;
+pub(crate) mod watch;
 
 use crate::broker::Broker;
 use crate::replicas::Replica;
@@ -52,8 +53,11 @@ struct Led {
 
 impl Led {
     fn of(access: Access<'_>, place: Place) -> Result<Led, ErrorCode> {
-        let topic = access.topic_by_id(Op::Read, TopicId(place.topic))?;
-        let replica = topic.replica(place.partition)?.clone();
+        Led::in_topic(access.topic_by_id(Op::Read, TopicId(place.topic))?, place.partition)
+    }
+
+    fn in_topic(topic: Arc<TopicEntry>, partition: i32) -> Result<Led, ErrorCode> {
+        let replica = topic.replica(partition)?.clone();
 
         // A leader that is cut off may have a successor that lends the same records.
         match replica.check_reader(-1) {
@@ -113,6 +117,13 @@ impl ShareGroups {
         replaced.iter().for_each(|replaced| replaced.end(ErrorCode::NOT_LEADER_OR_FOLLOWER));
         tokio::spawn(keeper::run(broker.clone(), lending.clone()));
         Ok(lending)
+    }
+
+    /// Has the partition's waiting dead letters written, although no member may fetch.
+    fn resume(broker: &Arc<Broker>, group: &str, place: Place) -> Result<(), ErrorCode> {
+        let topic = broker.topics.by_id(TopicId(place.topic)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+        let led = Led::in_topic(topic, place.partition)?;
+        ShareGroups::find_or_load(broker, &group.into(), place, &led).map(drop)
     }
 
     fn remove(&self, lending: &Arc<Lending>) {

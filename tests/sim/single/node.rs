@@ -877,6 +877,7 @@ impl CallInfo {
             | R::Describe { .. }
             | R::By(..)
             | R::List { .. }
+            | R::Letters
             | R::AllOffsets => {}
         }
         info

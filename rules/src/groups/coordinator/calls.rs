@@ -3,6 +3,7 @@
 //! Plain values, made and consumed by the coordinator's task and by the simulator.
 
 use super::journal_calls::{Answer, Call};
+use super::letters::LetterReport;
 use super::txn::EndedTxn;
 use crate::groups::consumer::{Change, ConsumerGroupView, HeartbeatAnswer, HeartbeatRequest, Refused};
 use crate::groups::in_flight::Key;
@@ -137,6 +138,8 @@ pub enum Request {
     },
     /// All committed offsets by group, for the lag metric.
     AllOffsets,
+    /// The dead letters of all share groups.
+    Letters,
 }
 
 #[derive(Debug)]
@@ -156,6 +159,7 @@ pub enum Reply {
     Described(Option<GroupView>),
     Listed(Page<GroupView>),
     AllOffsets(Vec<(String, OffsetList)>),
+    Letters(LetterReport),
     /// The group's records cannot be read or written: COORDINATOR_NOT_AVAILABLE (15) in every response.
     Unavailable,
 }

@@ -211,6 +211,10 @@ impl<T> Coordinator<T> {
                 return None;
             }
         };
+        if let Body::Share(share) = &mut group.body {
+            share.topics().into_iter().for_each(|topic| share.forget_topic(topic));
+            self.dropped_letters.take_from(&name, share);
+        }
         group.dissolve();
         group.waiting_next.push(waiter);
         self.flush(now, &name, out);
@@ -220,6 +224,10 @@ impl<T> Coordinator<T> {
     /// Stores what the group has changed, unless an append is in flight.
     fn flush(&mut self, now: Now, name: &str, out: &mut Effects<T>) {
         let Some(group) = self.journaled.get_mut(name) else { return };
+        if let Body::Share(share) = &mut group.body {
+            self.dropped_letters.take_from(name, share);
+        }
+
         let has_changed = !group.body.changed().is_empty();
         if group.in_flight.is_some() {
             if !has_changed {
@@ -298,8 +306,8 @@ impl<T> Coordinator<T> {
             let Some(group) = self.journaled.get_mut(&name) else { continue };
             match &mut group.body {
                 Body::Share(share) => {
-                    let topics = BTreeSet::from_iter(share.states().keys().map(|place| place.topic));
-                    topics
+                    share
+                        .topics()
                         .into_iter()
                         .filter(|topic| self.topics.name(*topic).is_none())
                         .for_each(|topic| share.forget_topic(topic));

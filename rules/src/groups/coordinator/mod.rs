@@ -16,6 +16,7 @@ mod copied;
 pub mod journal_calls;
 pub mod journal_records;
 mod journaled;
+pub mod letters;
 mod memory;
 pub mod records;
 mod removal;
@@ -82,6 +83,7 @@ pub struct Coordinator<T> {
     modern: BTreeMap<String, Modern<T>>,
     /// Share groups and streams groups.
     journaled: BTreeMap<String, Journaled<T>>,
+    dropped_letters: letters::DroppedLetters,
     topics: Topics,
     /// Deadline of each group, ordered.
     timers: BTreeSet<(i64, String)>,
@@ -117,6 +119,7 @@ impl<T> Coordinator<T> {
             groups: BTreeMap::new(),
             modern: BTreeMap::new(),
             journaled: BTreeMap::new(),
+            dropped_letters: letters::DroppedLetters::default(),
             topics: Topics::default(),
             timers: BTreeSet::new(),
             timer_of: BTreeMap::new(),
@@ -425,6 +428,7 @@ impl<T> Coordinator<T> {
                 Reply::Described(classic.map(|g| view(&group, g)))
             }
             Request::List { after } => Reply::Listed(self.list(after.as_deref())),
+            Request::Letters => Reply::Letters(self.letter_report()),
             Request::AllOffsets => {
                 let committed = self.groups.iter().map(|(n, g)| (n.clone(), offset_list(g)));
                 Reply::AllOffsets(committed.chain(self.share_starts()).collect())

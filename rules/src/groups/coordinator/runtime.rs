@@ -48,7 +48,7 @@ impl<T> Machine<T> for Coordinator<Asker<T>> {
             Request::By(_, request) => Self::scope(request),
             Request::TxnEnded(ended) => Scope::Marker(ended.partition),
             Request::List { .. } => Scope::Led,
-            Request::AllOffsets => Scope::AtHand,
+            Request::AllOffsets | Request::Letters => Scope::AtHand,
         }
     }
 

@@ -80,6 +80,8 @@ pub struct ShareGroup {
     /// The version of the metadata that the subscriptions were last looked up in.
     seen_version: Option<u64>,
     pub changed: BTreeSet<RecordKey>,
+    /// Waiting dead letters whose states were reset or removed. The coordinator takes the count, and tells of it.
+    pub dropped_letters: i64,
 }
 
 impl ShareGroup {
@@ -288,19 +290,22 @@ impl ShareGroup {
         // Otherwise the topic's other partitions would count as added later.
         self.create_states(place.topic, partitions);
 
-        let holder = self
-            .states
-            .get(&place)
-            .filter(|_| wrong::is(Rule::ShareStateOutlivesReset))
-            .map(|old| old.holder);
+        let old = self.states.get(&place);
+        let holder = old.filter(|_| wrong::is(Rule::ShareStateOutlivesReset)).map(|old| old.holder);
+        // The records of the other letters are delivered again.
+        self.dropped_letters += old.map_or(0, |old| old.letters_below(start));
         self.put(place, ShareState { holder: holder.unwrap_or(0), ..ShareState::starting_at(start) });
     }
 
     pub fn forget_topic(&mut self, topic: Uuid) {
         for place in Vec::from_iter(self.places_of(topic)) {
-            self.states.remove(&place);
+            self.dropped_letters += self.states.remove(&place).map_or(0, |old| old.letters_below(i64::MAX));
             self.changed.insert(RecordKey::ShareState(place));
         }
+    }
+
+    pub fn topics(&self) -> BTreeSet<Uuid> {
+        self.states.keys().map(|place| place.topic).collect()
     }
 
     /// Gives a partition's state to its leader, and fences all who had it before.

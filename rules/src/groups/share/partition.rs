@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - The runs cover all offsets from the start to the last one that was lent or passed over, without gaps.
-//! - The start moves only over finished records, or with the log's start.
+//! - The start moves only over finished records. The log's start finishes all below it, except those whose dead letters wait.
 //! - A member's acknowledgements for the partition hold all or not at all, and only for records that are lent to it.
 //! - `version` rises with every change that must be stored. Locks are not stored, so a new leader does not count such a delivery.
 
@@ -207,8 +207,9 @@ impl SharePartition {
     /// `sound_end`: up to where the log is the one that the state was written for. An unclean election may have replaced the rest.
     pub fn loaded(state: &ShareState, sound_end: i64) -> SharePartition {
         let sound_end = if wrong::is(Rule::ShareStateOutlivesTruncation) { i64::MAX } else { sound_end };
+        let version = u64::from(!wrong::is(Rule::FirstStartUnstored));
         let mut partition =
-            SharePartition { start: state.start.min(sound_end), runs: BTreeMap::new(), version: 1 };
+            SharePartition { start: state.start.min(sound_end), runs: BTreeMap::new(), version };
 
         for stored in &state.runs {
             let fate = match stored.fate {
@@ -318,13 +319,24 @@ impl SharePartition {
         joined.iter().for_each(|first| drop(self.runs.remove(first)));
     }
 
-    /// Records below the log's start are gone, whatever their fate.
-    pub fn follow_log_start(&mut self, log_start: i64) {
-        if log_start > self.start {
-            self.change(self.start..log_start, Run::finish);
-            self.version += 1;
-            self.tidy();
+    /// Gives up the offsets below the log's start, and returns how many of them were unfinished. A dead letter needs no record.
+    pub fn follow_log_start(&mut self, log_start: i64) -> i64 {
+        if log_start <= self.start {
+            return 0;
         }
+
+        let mut missed = 0;
+        let mut first = self.start;
+        self.change(self.start..log_start, |run| {
+            if matches!(run.fate, Fate::Available | Fate::Lent { .. }) {
+                missed += run.end - first;
+                run.finish();
+            }
+            first = run.end;
+        });
+        self.version += u64::from(missed > 0);
+        self.tidy();
+        missed
     }
 
     /// The offset to read from; `None` while the window is full and nothing in it is available.

@@ -2,11 +2,14 @@
 
 use super::partition::{Acknowledgement, Batch, Borrower, Borrowing, Content, SharePartition};
 use super::sessions::{CLOSES, OPENS, SessionKey, Sessions, Turn};
-use super::{Place, ShareBeat, ShareConfig, ShareGroup, ShareSettings, ShareState, StoredFate};
+use super::{
+    Cause, Place, ShareBeat, ShareConfig, ShareGroup, ShareSettings, ShareState, StoredFate, StoredRun,
+};
 use crate::clock::Now;
 use crate::coordinator::Outcome;
 use crate::groups::GroupConfig;
 use crate::groups::coordinator::journal_calls::{Answer, Call, ShareCall};
+use crate::groups::coordinator::letters::WaitingLetters;
 use crate::groups::coordinator::{
     Coordinator, Effect, Entry, Loaded, Reply, Request, journal_records, records,
 };
@@ -528,4 +531,56 @@ fn the_next_coordinator_fences_old_leaders_and_knows_the_members() {
     assert_eq!(next.store_start(1, 3, 9), Err(ErrorCode::FENCED_STATE_EPOCH));
     assert_eq!(next.load_start(3, 2), Err(ErrorCode::FENCED_LEADER_EPOCH));
     assert_eq!(next.ask(ShareCall::Reset(vec![(PLACE, 0)])).err(), Some(ErrorCode::NON_EMPTY_GROUP));
+}
+
+/// Of the offsets 0 to 9, the letters of 2 and 3 wait, and 4 and 5 are finished.
+fn with_waiting_letters() -> ShareState {
+    let run = |first, fate| StoredRun { first, end: first + 2, fate, deliveries: 1 };
+    let runs = vec![run(2, StoredFate::Dead(Cause::Rejected)), run(4, StoredFate::Finished)];
+    ShareState { holder: 1, number: 1, runs, ..ShareState::starting_at(0) }
+}
+
+#[test]
+fn retention_takes_no_waiting_letter_and_counts_what_it_takes_once() {
+    let mut partition = SharePartition::loaded(&with_waiting_letters(), i64::MAX);
+    assert_eq!(partition.follow_log_start(10), 6);
+    assert_eq!(partition.state().start, 2);
+
+    let version = partition.version();
+    assert_eq!(partition.follow_log_start(10), 0);
+    assert_eq!(partition.version(), version);
+
+    let waiting = Vec::from_iter(partition.dead().map(|run| run.offsets));
+    partition.bury(&waiting);
+    assert_eq!(partition.state().start, 10);
+}
+
+#[test]
+fn the_coordinator_reports_waiting_letters_and_those_that_an_operator_drops() {
+    let share = |call| Request::Journaled { group: "g".into(), call: Box::new(Call::Share(call)) };
+    let report = |rig: &mut Rig| {
+        let mut out = Vec::new();
+        rig.coordinator.request(NOW, Request::Letters, (), &mut out);
+        let Some(Effect::Reply((), Reply::Letters(report))) = out.pop() else { panic!("{out:?}") };
+        report
+    };
+
+    for (request, dropped) in [
+        (share(ShareCall::Reset(vec![(PLACE, 0)])), None),
+        (share(ShareCall::Reset(vec![(PLACE, 3)])), Some(1)),
+        (share(ShareCall::Forget(vec![PLACE.topic])), Some(2)),
+        (Request::Delete { group: "g".into() }, Some(2)),
+    ] {
+        let mut rig = Rig::loaded(Vec::new());
+        rig.ask(ShareCall::Reset(vec![(PLACE, 0)])).unwrap();
+        rig.load_start(1, 0).unwrap();
+        rig.ask(ShareCall::Store { place: PLACE, state: with_waiting_letters() }).unwrap();
+        assert_eq!(report(&mut rig).waiting, [WaitingLetters { group: "g".into(), place: PLACE }]);
+
+        rig.coordinator.request(NOW, request, (), &mut Vec::new());
+        let after = report(&mut rig);
+        assert_eq!(after.waiting, []);
+        assert_eq!(after.dropped.0.get("g").copied(), dropped);
+        assert!(report(&mut rig).dropped.0.is_empty());
+    }
 }

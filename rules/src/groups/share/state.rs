@@ -78,6 +78,12 @@ impl ShareState {
         self.runs.iter().filter(|run| run.fate == StoredFate::Finished).map(|run| run.end - run.first).sum()
     }
 
+    /// How many dead letters wait for offsets below `end`.
+    pub fn letters_below(&self, end: i64) -> i64 {
+        let dead = self.runs.iter().filter(|run| matches!(run.fate, StoredFate::Dead(_)));
+        dead.map(|run| (run.end.min(end) - run.first).max(0)).sum()
+    }
+
     pub fn bytes(&self) -> usize {
         size_of_val(self.runs.as_slice())
     }

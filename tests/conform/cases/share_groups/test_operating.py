@@ -1,14 +1,13 @@
-"""Dead letters, and what an operator has for share groups: Kafka's tool, `lipno group`, the console, metrics and restores."""
+"""What an operator has for share groups: Kafka's tool, `lipno group`, the console, metrics and restores."""
 
 import contextlib
 import json
-import urllib.request
 
 import pytest
-from confluent_kafka import KafkaException
 
-from cases.commands.program import Lipno, consumed
+from cases.commands.program import Lipno
 from cases.share_groups.members import LIBRDKAFKA, Queues, as_written, first_poll, values, work
+from cases.share_groups.watching import fetched, starts
 from cases.streams.wire import Wire, codes
 from cases.support import browser
 from cases.support.broker import Broker, wait_for
@@ -17,104 +16,6 @@ from cases.support.context import Context
 from cases.support.tools import T, has, rows
 
 SHARE_GROUPS = T + "consumer.group.ShareGroupCommand"
-TAKES_LETTERS = {"errors_deadletterqueue_group_enable": "true"}
-
-
-def fetched(broker: Broker, path: str) -> str:
-    with urllib.request.urlopen(f"http://{broker.http}{path}", timeout=60) as answer:
-        return str(answer.read().decode())
-
-
-def letters(queues: Queues, topic: str, count: int) -> list[dict[str, str | None]]:
-    wait_for(f"{count} dead letters", lambda: len(consumed(queues.configs, topic)) >= count)
-    return [
-        {name.removeprefix("__dlq.errors."): value and value.decode() for name, value in fields}
-        for fields in ([*m.headers(), ("key", m.key()), ("value", m.value())] for m in consumed(queues.configs, topic))
-    ]
-
-
-def starts(context: Context, broker: Broker, group: str) -> list[int | None]:
-    return [partition["offset"] for partition in Lipno.at(context, broker).json("group", "describe", group)["partitions"]]
-
-
-@pytest.mark.case("share groups: dead letters say where their records are, and copy them from a cold topic")
-def test_letters(context: Context) -> None:
-    with Broker(context.binary, context.work / "broker", [*QUICK, f"lake.url={context.work / 'lake'}"]) as broker:
-        queues = Queues(context, broker)
-        queues.create("jobs", **COLD)
-        queues.send("jobs", ["accept", "reject", "release"], key="k")
-        wait_released(broker, "jobs", 3)
-        queues.send("jobs", ["reject local"], key="k")
-
-        queues.create("dlq.plain")
-        for topic, why in [("dlq.none", "does not exist"), ("dlq.plain", "lacks"), ("jobs", "must begin with dlq.")]:
-            with pytest.raises(KafkaException, match=why):
-                queues.configure("g", errors_deadletterqueue_topic_name=topic)
-
-        for group, copies in [("bare", False), ("copying", True)]:
-            queues.create(f"dlq.{group}", **TAKES_LETTERS)
-            queues.configure(
-                group,
-                errors_deadletterqueue_topic_name=f"dlq.{group}",
-                errors_deadletterqueue_copy_record_enable=str(copies),
-                share_delivery_count_limit="2",
-            )
-            with queues.member(LIBRDKAFKA, group, "jobs") as member:
-                work(member, 5, as_written)
-
-            found = sorted(letters(queues, f"dlq.{group}", 3), key=lambda letter: str(letter["offset"]))
-            assert ["limit" in str(letter.pop("message")) for letter in found] == [False, True, False]
-            assert found == [
-                {"topic": "jobs", "partition": "0", "offset": offset, "group": group, "delivery.count": count}
-                | ({"key": "k", "value": value} if copies else {"key": None, "value": None})
-                for offset, count, value in [("1", "1", "reject"), ("2", "2", "release"), ("3", "1", "reject local")]
-            ]
-            wait_for("the start to pass them", lambda group=group: starts(context, broker, group) == [4])
-        has(fetched(broker, "/metrics"), 'lipno_dead_letters_total{topic="dlq.copying"} 3')
-
-
-@pytest.mark.case("share groups: a record that the broker cannot decompress gets a dead letter without a copy")
-def test_unreadable(context: Context) -> None:
-    with Broker(context.binary, context.work / "broker", ["lake.mode=off"]) as broker:
-        queues = Queues(context, broker)
-        queues.create("jobs")
-        queues.create("dlq.jobs", **TAKES_LETTERS)
-        queues.configure("g", errors_deadletterqueue_topic_name="dlq.jobs", errors_deadletterqueue_copy_record_enable="true")
-        queues.send("jobs", ["reject before"])
-        # It shrinks to less than a thousandth, which the broker does not unpack.
-        producer = queues.producer(message_max_bytes=9_000_000, compression_type="zstd")
-        producer.produce("jobs", "reject " + "x" * 3_000_000)
-        assert producer.flush(60) == 0
-        queues.send("jobs", ["reject after"])
-
-        with queues.member(LIBRDKAFKA, "g", "jobs") as member:
-            work(member, 3, as_written)
-        assert [letter["value"] for letter in letters(queues, "dlq.jobs", 3)] == ["reject before", None, "reject after"]
-
-
-@pytest.mark.case("share groups: dead letters wait for their topic and show in the status, unless their group is deleted")
-def test_waiting_letters(context: Context, broker: Broker) -> None:
-    queues = Queues(context, broker)
-    queues.create("jobs")
-    queues.send("jobs", ["reject"])
-    for group in ("kept", "deleted"):
-        queues.create(f"dlq.{group}", **TAKES_LETTERS)
-        queues.configure(group, errors_deadletterqueue_topic_name=f"dlq.{group}")
-        queues.admin.delete_topics([f"dlq.{group}"])[f"dlq.{group}"].result(60)
-        with queues.member(LIBRDKAFKA, group, "jobs") as member:
-            work(member, 1, as_written)
-
-    def status() -> str:
-        return fetched(broker, "/cluster/v1/status")
-
-    wait_for(status, lambda: "dead letters wait" in status())
-    assert starts(context, broker, "kept") == [0]
-
-    Lipno.at(context, broker)("group", "delete", "deleted", "--yes")
-    wait_for(status, lambda: "dlq.kept does not exist" in status() and "dlq.deleted" not in status())
-    queues.create("dlq.kept", **TAKES_LETTERS)
-    assert [letter["offset"] for letter in letters(queues, "dlq.kept", 1)] == ["0"]
-    wait_for(status, lambda: json.loads(status())["is_healthy"] and starts(context, broker, "kept") == [1])
 
 
 @pytest.mark.case("share groups: kafka-share-groups lists, describes, resets and deletes")
