@@ -161,7 +161,7 @@ def test_kills(context: Context, cluster: Cluster) -> None:
 @pytest.mark.limit(600)
 def test_pause(context: Context) -> None:
     context.allow_lost_connections()
-    with Cluster(context.values.get("released_broker") or context.binary, context.work) as cluster:
+    with Cluster(figures.program(context), context.work) as cluster:
         queues = Queues(context, *cluster.brokers)
         queues.create("jobs", PARTITIONS)
 
@@ -171,6 +171,8 @@ def test_pause(context: Context) -> None:
                 load = Load(queues, [member], ["accept"])
                 for partition in range(PARTITIONS):
                     load.wait_going(time.monotonic())
+                    # Otherwise franz-go has just asked for metadata after the last kill, and waits 5 s before it asks again.
+                    time.sleep(6)
                     leader = queues.admin.list_topics("jobs", 60).topics["jobs"].partitions[partition].leader
                     broker = cluster.brokers[leader - 1]
                     broker.kill()
