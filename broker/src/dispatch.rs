@@ -55,6 +55,7 @@ pub fn dispatch(
         1 => limits::FETCH_ITEMS_MAX,
         _ => return dispatch_other(broker, peer, api, version, started, frame),
     };
+    peer.carries_records.set(true);
     let mut r = Reader::of_request(frame, items_max);
     let mut head = head(api, version, peer, started, &mut r)?;
     if broker.replicas.quotas.epoch() != 0 && !head.meter(broker, peer) {
@@ -81,6 +82,9 @@ fn dispatch_other(
 ) -> Result<Step, CloseConnection> {
     if matches!(api.key, 3 | 10 | 60) && peer.from.is_none() {
         peer.patience.may_ask(broker)?;
+    }
+    if matches!(api.key, 78 | 79) {
+        peer.carries_records.set(true);
     }
     // Copy the frame, because the handler's future may live long and must not hold the connection's read buffer.
     let own = if frame.len() <= OWN_FRAME_MAX { Bytes::copy_from_slice(frame) } else { frame.clone() };
@@ -137,7 +141,8 @@ fn head(
 fn route(c: Call<'_>) -> Result<Step, CloseConnection> {
     match c.head.api.key {
         2 => c.slow(k02_list_offsets::handle),
-        3 => c.report(k03_metadata::handle),
+        3 if c.peer.carries_records.get() || c.peer.from.is_some() => c.report(k03_metadata::handle),
+        3 => c.report(k03_metadata::handle_after_failover),
         8 => c.report(k08_offset_commit::handle),
         9 => c.report(k09_offset_fetch::handle),
         10 => c.slow(k10_find_coordinator::handle),

@@ -261,6 +261,18 @@ impl Metadata {
         all
     }
 
+    /// The members whose connection has ended less than `within_ms` ago, and is not back.
+    pub fn just_lost(&self, within_ms: u64) -> Vec<BrokerId> {
+        let node = &self.node;
+        let is_lost = |disk| {
+            disk != node.disk
+                && node.peers.with(disk, |p, now| p.lost_ms(now)).is_some_and(|ms| ms < within_ms)
+        };
+        let members = node.members();
+        let lost = members::present(members.membership()).into_iter().filter(|(disk, _)| is_lost(*disk));
+        lost.filter_map(|(_, member)| member.broker).collect()
+    }
+
     /// Changes what this broker's heartbeats say from now on. A `wall_ms` is its clock at this moment.
     pub fn report(&self, change: impl FnOnce(&mut Report)) {
         self.node.report.lock().change(self.node.peers.now(), change);

@@ -22,12 +22,16 @@ use protocol::message::k03_metadata::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A topic that was asked for, or the name and id that are answered with an error.
 type Found<'a> = Result<Arc<TopicEntry>, (Option<&'a Str>, Uuid, ErrorCode)>;
 
 /// The first version whose clients know LISTENER_NOT_FOUND.
 const KNOWS_LISTENERS: i16 = 6;
+/// How long after a broker's end its failover is waited for. It takes about a second if it was the controller.
+const FAILOVER_MS_MAX: u64 = 2_000;
+const FAILOVER_LOOK: Duration = Duration::from_millis(10);
 
 fn topic(view: &ClusterView<'_>, version: i16, t: &TopicEntry) -> MetadataResponseTopic {
     let partition = |(p, partition_index): (&Partition, i32)| {
@@ -156,6 +160,25 @@ fn ask_room_to_create(broker: &Broker, head: &Head, q: &MetadataRequest) -> Resu
     let names = asked.iter().filter_map(|t| t.name.as_ref());
     let unknown = names.filter(|name| access.topic(Op::Describe, name).is_err()).count();
     head.need(if unknown > limits::AUTO_CREATED_TOPICS_MAX { limits::ANSWER_BYTES_MAX } else { 0 })
+}
+
+/// Waits first if a broker has just died and still leads. A client asks as soon as its connection breaks, and franz-go does not ask
+/// again for 5 s.
+pub async fn handle_after_failover(
+    broker: Arc<Broker>,
+    head: Head,
+    q: MetadataRequest,
+) -> Report<MetadataResponse> {
+    let is_failing_over = || {
+        let is_live = |id| broker.metadata.image().is_live(id);
+        !broker.metadata.is_alone() && broker.metadata.just_lost(FAILOVER_MS_MAX).into_iter().any(is_live)
+    };
+    let until_ms = broker.clock.mono_ms() + FAILOVER_MS_MAX as i64;
+    while is_failing_over() && broker.clock.mono_ms() < until_ms {
+        tokio::time::sleep(FAILOVER_LOOK).await;
+    }
+
+    handle(broker, head, q).await
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> Report<MetadataResponse> {

@@ -26,6 +26,8 @@ pub struct Peer {
     /// The request at the front has waited for metadata; see `leader_hint::awaits_news`.
     pub has_awaited_news: Cell<bool>,
     pub patience: Patience,
+    /// It has sent or fetched records, so an answer that waits would hold up others.
+    pub(crate) carries_records: Cell<bool>,
     /// Those of its latest request, if the cluster had quotas then.
     pub(crate) meters: RefCell<Option<Arc<ClientMeters>>>,
     /// There is no connection, which could be paused between two requests.
@@ -54,6 +56,7 @@ impl Peer {
             early,
             has_awaited_news,
             patience,
+            carries_records: Cell::new(false),
             meters: RefCell::default(),
             is_local: false,
             awaits_login: false,

@@ -51,7 +51,10 @@ async fn run(node: Arc<Node>, to: NodeId) {
             if let Err(e) = talk(&node, to, wire, &wake).await {
                 tracing::debug!("the connection to {} has ended: {e}", node.name(to));
             }
-            peers.with(to, |p, _| p.outgoing = None);
+            peers.with(to, |p, now| {
+                p.outgoing = None;
+                p.lost_at = Some(now);
+            });
             peers.changed();
             failures = 0;
         }

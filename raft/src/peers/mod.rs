@@ -87,6 +87,8 @@ pub struct Peer {
     /// Tells its link to call or to send a heartbeat now.
     wake: Arc<Notify>,
     refused_since: Option<u64>,
+    /// When the control connection to it last ended.
+    lost_at: Option<u64>,
     /// Why the last call failed.
     pub trouble: Option<String>,
     /// Why it refuses this broker, and since when.
@@ -129,6 +131,11 @@ impl Peer {
 
     pub fn refused_ms(&self, now: u64) -> Option<u64> {
         self.refused_since.filter(|_| !self.is_calling()).map(|since| now.saturating_sub(since))
+    }
+
+    /// For how long the control connection has been gone; `None` if there is one, or never was.
+    pub fn lost_ms(&self, now: u64) -> Option<u64> {
+        self.lost_at.filter(|_| self.outgoing.is_none()).map(|at| now.saturating_sub(at))
     }
 
     pub fn is_alive(&self, now: u64) -> bool {
