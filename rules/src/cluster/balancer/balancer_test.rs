@@ -587,6 +587,62 @@ fn an_operators_move_to_a_dead_broker_goes_to_another() {
 }
 
 #[test]
+fn the_repair_of_an_operators_move_is_not_taken_back() {
+    let mut world = World::new(&["", "", "", "", ""]);
+    let topic = world.create(&[1, 2, 3], [GIB].into_iter());
+    let partition = TopicPartition { topic, partition: PartitionIndex(0) };
+    let change =
+        Reassignment { partition, partition_epoch: 0, to: [4, 2, 3].map(BrokerId).to_vec(), elects: false };
+    apply(&mut world.image, &Command::MoveReplicas { moves: vec![change], is_given: true });
+    world.is_throttled = true;
+    world.fence(3);
+    world.run(16);
+
+    world.unfence(3);
+    world.run(1);
+    assert!(world.moving()[&partition].contains(&BrokerId(4)));
+}
+
+#[test]
+fn a_repair_goes_on_when_its_dead_broker_is_decommissioned() {
+    let mut world = World::new(&["", "", ""]);
+    let topic = world.create(&[1, 2], [GIB].into_iter());
+    world.is_throttled = true;
+    world.fence(2);
+    world.run(16);
+
+    // As with min.insync.replicas=2.
+    let partitions = &mut std::sync::Arc::make_mut(world.image.topics.get_mut(&topic).unwrap()).partitions;
+    partitions[0].isr = vec![BrokerId(1), BrokerId(2)];
+    world.image.brokers.get_mut(&BrokerId(2)).unwrap().duty = Duty::Leaving;
+    world.run(1);
+    assert_eq!(world.reasons(), ["dead_broker"].into());
+}
+
+#[test]
+fn space_that_moves_will_free_takes_none_of_them_back() {
+    let mut world = World::new(&["", "", "", ""]);
+    world.create(&[2, 3, 4], [200 * GIB].into_iter());
+    world.create(&[1], std::iter::repeat_n(25 * GIB, 30));
+    world.config.dead_ms = 0;
+    world.fence(4);
+    world.run(HOUR);
+
+    assert!(!world.reasons().contains("taken_back"));
+    assert_eq!(world.held(4).count(), 0);
+}
+
+#[test]
+fn a_repair_that_costs_no_rack_leaves_an_operators_placement() {
+    let mut world = World::new(&["a", "a", "b", "c", "b"]);
+    let topic = world.create(&[1, 2, 5], [GIB].into_iter());
+    world.image.placed.insert(topic, ());
+    world.fence(5);
+    world.run(HOUR);
+    assert_eq!(world.reasons(), ["dead_broker"].into());
+}
+
+#[test]
 fn after_a_cancelled_move_nothing_is_evened_out_for_an_hour() {
     let mut world = filling_slowly();
     let cancel = |id: &TopicPartition| {

@@ -142,7 +142,7 @@ pub struct Balancer {
     under_way: OwnMoves,
     /// When somebody last cancelled one of those.
     cancelled_ms: Option<i64>,
-    /// Where repairs have put partitions. As long as they are there, that is no longer an operator's placement.
+    /// Where repairs have put partitions at the cost of a rack. As long as they are there, that is no longer an operator's placement.
     repaired: BTreeMap<TopicPartition, Vec<BrokerId>>,
 }
 
@@ -161,12 +161,13 @@ impl Balancer {
             let id = one.change.partition;
             match one.why {
                 // A repair lets no partition rest, so that the broker is filled again when it returns.
+                Why::DeadBroker if !one.costs_rack && !self.repaired.contains_key(&id) => {}
                 Why::DeadBroker => _ = self.repaired.insert(id, one.change.to.clone()),
                 Why::TakenBack => _ = self.copied_ms.remove(&id),
                 Why::Traffic => _ = self.led_ms.insert(id, now_ms),
                 _ => _ = self.copied_ms.insert(id, now_ms),
             }
-            self.under_way.begun(now_ms, one);
+            self.under_way.begun(now_ms, image, one);
         }
     }
 
@@ -178,7 +179,9 @@ impl Balancer {
         };
         self.copied_ms.retain(|_, at_ms| now_ms - *at_ms < rest_ms);
         self.led_ms.retain(|_, at_ms| now_ms - *at_ms < rest_ms);
-        self.repaired.retain(|id, to| image.partition(*id).is_some_and(|now| now.target() == to));
+        self.repaired.retain(|id, to| {
+            image.partition(*id).is_some_and(|now| now.target() == to || now.origin() == to)
+        });
 
         for id in self.under_way.forget_ended(image) {
             self.copied_ms.remove(&id);

@@ -3,7 +3,7 @@
 //! Invariant: a move is taken back only while none of its new replicas is in sync, so that no copy that counts is lost.
 
 use super::plan::{PlannedMove, Why};
-use metadata::{Image, Partition, Reassignment};
+use metadata::{Duty, Image, Partition, Reassignment};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,34 +12,50 @@ pub(super) fn is_copying(partition: &Partition) -> bool {
     partition.moving.is_some() && partition.led_by().is_some()
 }
 
+fn is_serving(image: &Image, id: BrokerId) -> bool {
+    image.brokers.get(&id).is_some_and(|broker| broker.duty == Duty::Serving)
+}
+
 #[derive(Debug)]
 struct OwnMove {
+    origin: Vec<BrokerId>,
     target: Vec<BrokerId>,
-    /// The broker whose replica it replaces.
     giver: BrokerId,
+    taker: BrokerId,
     why: Why,
+    /// It has changed an earlier move, perhaps an operator's, which going back would undo too.
+    redirects: bool,
     begun_ms: i64,
 }
 
 impl OwnMove {
+    fn may_go_back(&self, image: &Image, partition: &Partition) -> bool {
+        let copies = partition.moving.is_some() && !self.origin.contains(&self.taker);
+        copies && !self.redirects && !partition.isr.contains(&self.taker) && is_serving(image, self.giver)
+    }
+
     fn why_pointless(
         &self,
+        image: &Image,
         partition: &Partition,
         dead: &BTreeSet<BrokerId>,
         needs_repair: bool,
     ) -> Option<String> {
-        let origin = partition.origin();
         let has_dead = |brokers: &[BrokerId]| brokers.iter().any(|id| dead.contains(id));
-        let dead_taker = self.target.iter().find(|id| dead.contains(id) && !origin.contains(id));
-        let evens_out = matches!(self.why, Why::Racks | Why::Bytes | Why::Count);
-        let repairs = has_dead(origin) && !has_dead(&self.target);
+        // A dead broker stays in an ISR that would be too small without it.
+        let is_back = image.is_live(self.giver) && partition.isr.contains(&self.giver);
+        let repairs = has_dead(&self.origin) && !has_dead(&self.target);
 
-        match dead_taker {
-            Some(id) if !has_dead(origin) => Some(format!("broker {}, which was to get it, is dead", id.0)),
-            _ if self.why == Why::DeadBroker && partition.isr.contains(&self.giver) && !has_dead(origin) => {
+        match self.why {
+            _ if dead.contains(&self.taker) && !has_dead(&self.origin) => {
+                Some(format!("broker {}, which was to get it, is dead", self.taker.0))
+            }
+            Why::DeadBroker if is_back && !has_dead(&self.origin) => {
                 Some("its broker is back and in sync".into())
             }
-            _ if needs_repair && evens_out && !repairs => Some("a dead broker's replicas come first".into()),
+            Why::Racks | Why::Bytes | Why::Count if needs_repair && !repairs => {
+                Some("a dead broker's replicas come first".into())
+            }
             _ => None,
         }
     }
@@ -61,18 +77,28 @@ impl OwnMoves {
         self.0.values().any(|own| own.why == Why::DeadBroker)
     }
 
-    pub fn begun(&mut self, now_ms: i64, one: &PlannedMove) {
-        let own = OwnMove { target: one.change.to.clone(), giver: one.from, why: one.why, begun_ms: now_ms };
+    pub fn begun(&mut self, now_ms: i64, image: &Image, one: &PlannedMove) {
+        let Some(partition) = image.partition(one.change.partition) else { return };
+        let own = OwnMove {
+            origin: partition.origin().to_vec(),
+            target: one.change.to.clone(),
+            giver: one.from,
+            taker: one.to,
+            why: one.why,
+            redirects: one.redirects,
+            begun_ms: now_ms,
+        };
         self.0.insert(one.change.partition, own);
     }
 
-    /// Forgets those that have ended. Returns the partitions whose moves somebody else has cancelled or changed.
+    /// Forgets those that have ended or were changed. Returns the partitions whose moves an operator has cancelled.
     pub fn forget_ended(&mut self, image: &Image) -> Vec<TopicPartition> {
         let mut cancelled = Vec::new();
         self.0.retain(|id, own| {
             let Some(partition) = image.partition(*id) else { return false };
             let is_same = partition.target() == own.target;
-            cancelled.extend((!is_same).then_some(*id));
+            let is_undone = !is_same && partition.target() == own.origin;
+            cancelled.extend((is_undone && is_serving(image, own.taker)).then_some(*id));
             is_same && is_copying(partition)
         });
         cancelled
@@ -86,20 +112,25 @@ impl OwnMoves {
         needs_repair: bool,
     ) -> Vec<PlannedMove> {
         let back = |(id, own): (&TopicPartition, &OwnMove)| {
-            let partition = image.partition(*id)?;
-            let origin = partition.origin();
-            let taker = *own.target.iter().find(|id| !origin.contains(id))?;
-            let giver = *origin.iter().find(|id| !own.target.contains(id))?;
-            let is_untouched = partition.isr.iter().all(|id| origin.contains(id));
-            let sentence = own.why_pointless(partition, dead, needs_repair).filter(|_| is_untouched)?;
+            let partition = image.partition(*id).filter(|partition| own.may_go_back(image, partition))?;
+            let sentence = own.why_pointless(image, partition, dead, needs_repair)?;
 
             let change = Reassignment {
                 partition: *id,
                 partition_epoch: partition.partition_epoch,
-                to: origin.to_vec(),
+                to: own.origin.clone(),
                 elects: false,
             };
-            Some(PlannedMove { change, from: taker, to: giver, bytes: 0, why: Why::TakenBack, sentence })
+            Some(PlannedMove {
+                change,
+                from: own.taker,
+                to: own.giver,
+                bytes: 0,
+                why: Why::TakenBack,
+                sentence,
+                redirects: true,
+                costs_rack: false,
+            })
         };
         self.0.iter().filter_map(back).collect()
     }

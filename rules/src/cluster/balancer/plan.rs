@@ -60,6 +60,10 @@ pub struct PlannedMove {
     pub why: Why,
     /// The reason, with its numbers.
     pub sentence: String,
+    /// It gives another target to a move that is under way.
+    pub redirects: bool,
+    /// It puts the replica into a rack that has more of the others.
+    pub costs_rack: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -74,6 +78,8 @@ pub struct BrokerLoad {
     pub used_bytes: u64,
     /// The partitions that prefer it as their leader.
     leads: usize,
+    /// What moves take from its disk. `used_bytes` lacks it, but it is not free yet.
+    leaving_bytes: u64,
     is_open: bool,
     is_ailing: bool,
     rack: Option<String>,
@@ -87,7 +93,7 @@ impl BrokerLoad {
     }
 
     fn has_room(&self, bytes: u64, fullness: f64) -> bool {
-        ((self.used_bytes + bytes) as f64) < fullness * self.disk_bytes as f64
+        ((self.used_bytes + self.leaving_bytes + bytes) as f64) < fullness * self.disk_bytes as f64
     }
 
     fn amount(&self, measure: Measure) -> f64 {
@@ -287,6 +293,7 @@ impl Plan {
         for id in origin.iter().filter(|id| !slot.replicas.contains(id)) {
             self.change(*id, |load| {
                 load.used_bytes = load.used_bytes.saturating_sub(bytes);
+                load.leaving_bytes += bytes;
                 load.turns += slot.turns();
             });
         }
@@ -345,7 +352,9 @@ impl Plan {
 
     /// Gives `to` the replica on `from`, or only its lead if it has one already.
     fn shift(&mut self, index: usize, from: BrokerId, to: BrokerId, why: Why, sentence: String) {
+        let costs_rack = self.slots.get(index).is_some_and(|slot| !self.keeps_racks(slot, from, to));
         let Some(slot) = self.slots.get_mut(index) else { return };
+        let redirects = slot.is_moving;
         let copies = !slot.replicas.contains(&to);
         let elects = slot.replicas.first() == Some(&from);
         for replica in slot.replicas.iter_mut().filter(|replica| [from, to].contains(replica)) {
@@ -367,13 +376,14 @@ impl Plan {
             to: slot.replicas.clone(),
             elects,
         };
-        self.moves.push(PlannedMove { change, from, to, bytes, why, sentence });
+        self.moves.push(PlannedMove { change, from, to, bytes, why, sentence, redirects, costs_rack });
 
         self.change(from, |load| {
             load.replicas -= usize::from(copies);
             load.leads -= usize::from(elects);
             load.bytes -= bytes;
             load.used_bytes = load.used_bytes.saturating_sub(bytes);
+            load.leaving_bytes += bytes;
             load.traffic -= traffic;
             load.turns += turns;
         });
@@ -581,9 +591,13 @@ impl Plan {
                 .filter(|slot| amount(slot) <= fitting)
                 .max_by(by_amount)
                 .or_else(|| able.min_by(by_amount)),
-            Measure::Bytes => self
-                .most_even(giver.id, taker.id, able.clone().filter(|slot| amount(slot) <= fitting))
-                .or_else(|| able.clone().next_back()),
+            Measure::Bytes => {
+                // Much smaller ones would take many moves.
+                let fit = able.clone().filter(|slot| amount(slot) <= fitting);
+                let least = fit.clone().next().map_or(0.0, |largest| amount(&largest) / 2.0);
+                let alike = fit.take_while(|slot| amount(slot) >= least);
+                self.most_even(giver.id, taker.id, alike).or_else(|| able.clone().next_back())
+            }
             Measure::Count => {
                 let bytes_max = able.clone().next_back()?.1.weight.bytes.max(SMALL_BYTES);
                 self.most_even(
