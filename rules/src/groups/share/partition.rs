@@ -201,6 +201,8 @@ pub struct SharePartition {
     /// By their first offsets.
     runs: BTreeMap<i64, Run>,
     version: u64,
+    /// The log's start, if that has passed `start`. Waiting letters keep `start` below it.
+    deleted_below: i64,
 }
 
 impl SharePartition {
@@ -208,8 +210,12 @@ impl SharePartition {
     pub fn loaded(state: &ShareState, sound_end: i64) -> SharePartition {
         let sound_end = if wrong::is(Rule::ShareStateOutlivesTruncation) { i64::MAX } else { sound_end };
         let version = u64::from(!wrong::is(Rule::FirstStartUnstored));
-        let mut partition =
-            SharePartition { start: state.start.min(sound_end), runs: BTreeMap::new(), version };
+        let mut partition = SharePartition {
+            start: state.start.min(sound_end),
+            runs: BTreeMap::new(),
+            version,
+            deleted_below: 0,
+        };
 
         for stored in &state.runs {
             let fate = match stored.fate {
@@ -325,6 +331,7 @@ impl SharePartition {
             return 0;
         }
 
+        self.deleted_below = log_start;
         let mut missed = 0;
         let mut first = self.start;
         self.change(self.start..log_start, |run| {
@@ -454,8 +461,9 @@ impl SharePartition {
         settings: &ShareSettings,
         all: &[Acknowledgement],
     ) -> Result<(), Unacknowledged> {
+        let first = self.start.max(self.deleted_below);
         let mut last = None;
-        for ack in all.iter().filter(|ack| ack.last >= self.start) {
+        for ack in all.iter().filter(|ack| ack.last >= first) {
             if self.runs.is_empty() || last.replace(ack.last) == Some(ack.first) {
                 return Err(Unacknowledged::NotLent);
             }
@@ -463,7 +471,8 @@ impl SharePartition {
                 return Err(Unacknowledged::NeverLent);
             }
 
-            let mut touched = self.runs.range(..=ack.last).rev().take_while(|(_, run)| run.end > ack.first);
+            let mut touched =
+                self.runs.range(..=ack.last).rev().take_while(|(_, run)| run.end > ack.first.max(first));
             if !touched.all(|(_, run)| run.is_lent_to(borrower)) {
                 return Err(Unacknowledged::NotLent);
             }
@@ -486,7 +495,7 @@ impl SharePartition {
 
         let mut has_changed = false;
         for (offsets, kind) in all.iter().flat_map(Acknowledgement::stretches) {
-            self.change(offsets, |run| {
+            self.change(offsets.start.max(self.deleted_below)..offsets.end, |run| {
                 has_changed |= kind != RENEW;
                 match kind {
                     RELEASE => run.release(settings),

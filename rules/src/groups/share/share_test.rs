@@ -556,6 +556,20 @@ fn retention_takes_no_waiting_letter_and_counts_what_it_takes_once() {
 }
 
 #[test]
+fn deleted_records_are_acknowledged_without_an_error_while_letters_wait() {
+    let settings = ShareSettings::default();
+    let mut partition = SharePartition::loaded(&with_waiting_letters(), i64::MAX);
+    let asked = Borrowing { borrower: &borrower(0), now_ms: 0, records_max: 100, is_exact: false };
+    let batch = Batch { offsets: 6..20, bytes: 0..1, content: Content::Records };
+    assert_eq!(partition.lend(asked, &settings, 6, [batch].into_iter()).records, 14);
+
+    partition.follow_log_start(10);
+    let released = Acknowledgement { first: 6, last: 19, types: vec![RELEASE] };
+    assert_eq!(partition.acknowledge(0, &borrower(0), &settings, &[released]), Ok(()));
+    assert_eq!(partition.next_offset(&settings), Some(10));
+}
+
+#[test]
 fn the_coordinator_reports_waiting_letters_and_those_that_an_operator_drops() {
     let share = |call| Request::Journaled { group: "g".into(), call: Box::new(Call::Share(call)) };
     let report = |rig: &mut Rig| {
