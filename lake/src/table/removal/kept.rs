@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use tiering::LakeError;
 use tiering::layout::{self, OrderedFileName};
 use tiering::store::Store;
-use tiering::write::shared::{self, SharedFileError};
+use tiering::write::shared;
 
 /// Whether a file that the table does not use must stay: a repair has said so, or it may fill a gap that was accepted.
 pub(crate) fn is_kept(table: &LakeTable, path: &str) -> bool {
@@ -66,7 +66,7 @@ pub(crate) async fn reach(store: &Store, table: &LakeTable, object: &str) -> Rea
         false => is_above(name.partition, name.end),
         true => match shared::read_file_spans(store, object).await {
             Ok(spans) => spans.iter().any(|span| is_above(span.partition, span.end)),
-            Err(SharedFileError::Parquet(..)) => return Reach::Torn,
+            Err(error) if error.is_of_torn_file() => return Reach::Torn,
             Err(_) => false,
         },
     };

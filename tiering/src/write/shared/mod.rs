@@ -39,6 +39,13 @@ pub enum SharedFileError {
     Ranges(String),
 }
 
+impl SharedFileError {
+    /// Whether the file was read, and has no footer. The Parquet reader gives a failed read as `External`.
+    pub fn is_of_torn_file(&self) -> bool {
+        matches!(self, SharedFileError::Parquet(_, error) if !matches!(error, ParquetError::External(_)))
+    }
+}
+
 /// Offsets [base, end) of one partition that a file covers, and the number of rows in them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionSpan {
