@@ -32,7 +32,7 @@ class Cost(NamedTuple):
 def settle(app: App) -> None:
     even = 3 * PARTITIONS // len(app.threads)
     while True:
-        assert not any([app.beat(member) for member in app.threads])
+        assert not any(app.beat(member) for member in app.threads)
         active = [count(thread.tasks["ActiveTasks"]) for thread in app.threads.values()]
         if sum(active) == 3 * PARTITIONS and min(active) >= even - 3:
             return
@@ -51,7 +51,7 @@ def cost(address: str, pid: int) -> Cost:
             settle(app)
             began = time.monotonic()
             before = cpu_of(pid)
-            assert not any([app.join(member) for member in newcomers])
+            assert not any(app.join(member) for member in newcomers)
             settle(app)
             rounds.append(Cost(1000 * (time.monotonic() - began), 1000 * (cpu_of(pid) - before)))
 
