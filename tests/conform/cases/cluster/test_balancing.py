@@ -135,7 +135,8 @@ def test_fourth_broker(context: Context, client: str) -> None:
 def test_figures(context: Context, folder: str) -> None:
     with Cluster(figures.program(context), Path(folder), SETTINGS) as cluster:
         fill(cluster, 20)
-        AdminClient({"bootstrap.servers": cluster.bootstrap}).create_topics([NewTopic("hot", 1, 3)])["hot"].result(30)
+        admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
+        admin.create_topics([NewTopic("hot", 1, 3)])["hot"].result(30)
         # The first pass lets the disk calm down.
         at_rest = [p99(latencies(cluster.bootstrap, 15)) for _ in range(2)][-1]
 
