@@ -114,8 +114,8 @@ def test_rates(context: Context, folder: str) -> None:
         peer.kill()
 
     for system, found in (("Lipno", ours), ("Kafka", theirs)):
-        metrics = [(name, off, "%") for name, off in found.items()]
-        figures.note(context, "a minute's rate above the quota of 500 kB/s", *metrics, system=system)
+        metrics = [(name, abs(off), "%") for name, off in found.items()]
+        figures.note(context, "how far a minute's rate is off the quota of 500 kB/s", *metrics, system=system)
     assert all(abs(off) <= 10 for off in ours.values()), ours
 
 
