@@ -370,7 +370,15 @@ def test_compaction(context: Context, brief: Broker, codec: str) -> None:
         queues.configure(group)
         with queues.member(library, group, "jobs", count=count) as member:
             assert values(work(member, 8)) == [key * 100 for key in "abcdexyz"], group
-        wait_finished(context, brief, group)
+
+        # Java 4.3 never acknowledges a fetch that has only a hole, if it has the next fetch already. The hole is then lent again.
+        with queues.member(LIBRDKAFKA, group, "jobs") as successor:
+
+            def is_finished(group: str = group) -> bool:
+                assert not successor.poll(), group
+                return lag(context, brief, group) == 0
+
+            wait_for("no lag", is_finished)
 
 
 @pytest.mark.case("share groups: every library reads a cold topic from its table")
