@@ -269,7 +269,7 @@ impl Metadata {
                 && node.peers.with(disk, |p, now| p.lost_ms(now)).is_some_and(|ms| ms < within_ms)
         };
         let members = node.members();
-        let lost = members::present(members.membership()).into_iter().filter(|(disk, _)| is_lost(*disk));
+        let lost = members::present(members.membership()).filter(|(disk, _)| is_lost(*disk));
         lost.filter_map(|(_, member)| member.broker).collect()
     }
 
