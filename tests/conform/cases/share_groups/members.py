@@ -9,6 +9,7 @@ franz-go's operation `drain` accepts all that it gets, and tells how many (`drai
 import contextlib
 import json
 import queue
+import signal
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Protocol
@@ -165,7 +166,8 @@ class Queues:
 
         with DrivenMember(self.context, library, bootstrap=self.bootstrap, group=group, topic=topic, **arguments) as driven:
             yield driven
-            if driven.process.poll() is None or not may_complain:
+            # Only a case's own `crash` excuses an end without leaving.
+            if driven.process.poll() != -signal.SIGKILL or not may_complain:
                 driven.leave(60)
             assert may_complain or not driven.complaints(), f"{driven.shown} complains: {driven.complaints()[:10]}"
 
