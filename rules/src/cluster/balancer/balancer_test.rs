@@ -595,12 +595,16 @@ fn the_repair_of_an_operators_move_is_not_taken_back() {
         Reassignment { partition, partition_epoch: 0, to: [4, 2, 3].map(BrokerId).to_vec(), elects: false };
     apply(&mut world.image, &Command::MoveReplicas { moves: vec![change], is_given: true });
     world.is_throttled = true;
+    // Otherwise broker 1 would keep its replica in place of the dead one.
+    world.foreign_bytes.insert(BrokerId(1), 950 * GIB);
     world.fence(3);
     world.run(16);
+    assert_eq!(world.moving()[&partition], [4, 2, 5].map(BrokerId));
 
     world.unfence(3);
     world.run(1);
-    assert!(world.moving()[&partition].contains(&BrokerId(4)));
+    assert_eq!(world.moving()[&partition], [4, 2, 5].map(BrokerId));
+    assert_eq!(world.reasons(), ["dead_broker"].into());
 }
 
 #[test]
