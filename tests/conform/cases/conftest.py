@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cases.support import clouds, s3
+from cases.support import clouds, s3, stores
 from cases.support.broker import Broker
 from cases.support.cluster import Cluster
 from cases.support.context import Context
@@ -88,4 +88,11 @@ def cloud(context: Context, on: str) -> Iterator[clouds.CloudStore | None]:
         yield None
         return
     with clouds.started(context, on) as store:
+        yield store
+
+
+@pytest.fixture
+def store(context: Context, on: str) -> Iterator[stores.Store]:
+    """MinIO or the stand-in for Azure or GCS, for a case that is named by `stores.case`."""
+    with stores.started(context, on) as store:
         yield store

@@ -8,8 +8,9 @@ from collections.abc import Iterator
 import pytest
 
 from cases.recovery.saving import NO_UPKEEP, consumed, contents, save_all, saving_broker
-from cases.support import s3, sql
+from cases.support import s3, sql, stores
 from cases.support.broker import Broker, wait_for
+from cases.support.clouds import CloudStore
 from cases.support.cold import COLD, QUICK, cold, restore, wait_released
 from cases.support.context import Context
 from cases.support.lake_faults import world
@@ -64,23 +65,22 @@ def drill(context: Context, settings: list[str]) -> None:
 
 @contextlib.contextmanager
 def recorded(proxy: s3.Proxy) -> Iterator[list[tuple[str, str]]]:
-    """The method and the path of each request."""
+    """The method and the key of each request."""
     requests: list[tuple[str, str]] = []
-    proxy.before = lambda method, path: requests.append((method, path))
+    proxy.before = lambda method, path: requests.append((method, stores.key_of(path)))
     yield requests
     proxy.before = lambda *_: None
 
 
-@pytest.mark.case("drill: consumers and SQL read a bucket beside its live cluster, without a write")
-@pytest.mark.needs("minio")
+@stores.case("drill: consumers and SQL read a bucket beside its live cluster, without a write", pytest.mark.full)
 @pytest.mark.limit(180)
-def test_drill_in_bucket(context: Context, minio: s3.Minio) -> None:
+def test_drill_in_bucket(context: Context, store: stores.Store) -> None:
     context.allow_lost_connections()
-    with sql.sql_broker(context, *QUICK, *s3.settings(minio.port, "live"), *minio.settings) as live:
+    with sql.sql_broker(context, *QUICK, *store.settings("live")) as live:
         fill_for_drill(live)
-        proxy = s3.Proxy(minio.port)
+        proxy = s3.Proxy(store.port)
         with recorded(proxy) as requests:
-            drill(context, [*live.settings, f"lake.s3.endpoint=http://127.0.0.1:{proxy.port}"])
+            drill(context, [*live.settings, store.endpoint(address=f"127.0.0.1:{proxy.port}")])
         proxy.stop()
         expect({method for method, _ in requests} - {"HEAD"}, {"GET"})
 
@@ -104,10 +104,10 @@ def test_drill_in_copy(context: Context) -> None:
     assert contents(copy) == before
 
 
-@pytest.mark.case("cold: a release asks once for each file")
+@stores.case("cold: a release asks once for each file", pytest.mark.full, s3_needs=())
 @pytest.mark.limit(180)
-def test_requests_of_release(context: Context) -> None:
-    with world(context, "S3") as (broker, proxy):
+def test_requests_of_release(context: Context, on: str, cloud: CloudStore | None) -> None:
+    with world(context, cloud or on) as (broker, proxy):
         assert broker.stop() == 0
         broker.settings = [*broker.settings, *QUICK, NO_UPKEEP, "log.roll.ms=3600000", "lake.saves.offsets.interval.ms=3600000"]
         broker.start()

@@ -23,7 +23,7 @@ from cases.recovery.repairing import (
     write,
     write_tens,
 )
-from cases.support import s3
+from cases.support import stores
 from cases.support.arranging import AT_ONCE, arranged, verify
 from cases.support.broker import Broker, wait_for
 from cases.support.cluster import Cluster
@@ -366,12 +366,11 @@ def test_deleted_topic(context: Context) -> None:
         verify(b, "back")
 
 
-@pytest.mark.case("repair: through each of three brokers in S3")
-@pytest.mark.needs("minio")
+@stores.case("repair: through each of three brokers in {on}", pytest.mark.full)
 @pytest.mark.limit(240)
-def test_three_brokers(context: Context, minio: s3.Minio) -> None:
+def test_three_brokers(context: Context, store: stores.Store) -> None:
     context.allow_lost_connections()
-    settings = [*QUICK, *s3.settings(minio.port, "repair"), *minio.settings]
+    settings = [*QUICK, *store.settings("repair")]
     with Cluster(context.binary, context.work, settings) as cluster:
         first, second, third = cluster.brokers
         wait_for_writers(first, [1, 2, 3])
@@ -379,12 +378,13 @@ def test_three_brokers(context: Context, minio: s3.Minio) -> None:
         for turn, broker in enumerate(cluster.brokers):
             write(first, "t", range(6 * turn, 6 * turn + 6), 3)
             released(first, "t")
-            client = s3.client(minio.port, s3.READER)
-            for key in s3.keys(minio.port):
+            for key in store.names():
                 if "/t/metadata/" in key:
-                    client.delete_object(Bucket=s3.BUCKET, Key=key)
+                    store.remove(key)
             repair(broker, "t")
-        has(second, "t", range(18), 3)
+        expect(consumed(second, "t", 3), list(range(18)))
+        expect(store.in_duckdb(second.http, "SELECT n FROM lake.lipno.t ORDER BY n"), [(n,) for n in range(18)])
+        verify(second, "t")
 
         delete_topic(first, "t")
         cluster.wait_forgotten("t")

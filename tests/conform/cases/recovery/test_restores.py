@@ -20,7 +20,7 @@ from cases.recovery.saving import (
     save_all,
     saving_broker,
 )
-from cases.support import engines, s3
+from cases.support import engines, stores
 from cases.support.arranging import AT_ONCE, arranged, verify
 from cases.support.broker import Broker, wait_for
 from cases.support.cold import COLD, restore, wait_released
@@ -60,10 +60,9 @@ def config_of(broker: Broker, topic: str, name: str) -> str:
     return str(described.result(30)[name].value)
 
 
-@pytest.mark.case("restore: a lake goes from a folder to a bucket and to another folder, with all kinds of tables")
-@pytest.mark.needs("minio")
+@stores.case("restore: a lake goes from a folder to a bucket and to another folder, with all kinds of tables", pytest.mark.full)
 @pytest.mark.limit(300)
-def test_moved_lake(context: Context, minio: s3.Minio) -> None:
+def test_moved_lake(context: Context, store: stores.Store) -> None:
     with saving_broker(context, AT_ONCE) as b:
         create(b.bootstrap, "t", lake_partition_by="n", lake_latest="true", **COLD)
         create(b.bootstrap, "strict", lake_bad_records="dlq", lake_value_format="json")
@@ -75,26 +74,24 @@ def test_moved_lake(context: Context, minio: s3.Minio) -> None:
         save_all(b)
         b.kill()
 
-        bucket = s3.client(minio.port, s3.READER)
         for path, body in contents(context.work / "lake").items():
-            bucket.put_object(Bucket=s3.BUCKET, Key=f"copy/{path}", Body=body)
+            store.write(f"copy/{path}", body)
         shutil.rmtree(context.work / "lake")
         in_folder = b.settings
-        b.settings = [*in_folder, *s3.settings(minio.port, "copy"), *minio.settings]
+        b.settings = [*in_folder, *store.settings("copy")]
         report = restore_as_rehearsed(b)
         expect((report["copy_of"], by_topic(report, "lost_offsets")["strict"]), (f"file://{context.work}/lake", 1))
         apply(b, "t", (b"b", numbers(4)[0]))
-        expect(select(b, "t", "n"), [(1,), (2,), (3,), (4,)])
+        expect(store.in_duckdb(b.http, "SELECT n FROM lake.lipno.t ORDER BY kafka_offset"), [(1,), (2,), (3,), (4,)])
         save_all(b)
         b.kill()
 
         last = context.work / "last"
-        for page in bucket.get_paginator("list_objects_v2").paginate(Bucket=s3.BUCKET):
-            for key in (found["Key"] for found in page["Contents"]):
-                file = last / key.removeprefix("copy/")
-                file.parent.mkdir(parents=True, exist_ok=True)
-                file.write_bytes(bucket.get_object(Bucket=s3.BUCKET, Key=key)["Body"].read())
-        minio.stop()
+        for key in store.names():
+            file = last / key.removeprefix("copy/")
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_bytes(store.read(key))
+        store.stop()
         b.settings = [*in_folder, f"lake.url={last}"]
         restore(b)
         by_hint = [engines.connect().execute(f"FROM iceberg_scan('{table}')").fetchall() for table in (last / "lipno").glob("*/")]

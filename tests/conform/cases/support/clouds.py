@@ -9,6 +9,7 @@ import datetime
 import http.client
 import json
 import os
+import pickle
 import subprocess
 import sys
 import tempfile
@@ -34,7 +35,7 @@ ACCOUNT_KEY = base64.b64encode(b"the dummy key of the shop's account").decode()
 
 # The extension for Azure has no build for DuckDB 2, so the query runs in another environment.
 IN_OLD_DUCKDB = """
-import duckdb, json, pathlib, sys
+import duckdb, pathlib, pickle, sys
 connection_string, catalog, query = sys.argv[1:]
 d = duckdb.connect(config={"allow_unsigned_extensions": "true"})
 for name in ("avro", "httpfs", "azure", "iceberg"):
@@ -42,7 +43,7 @@ for name in ("avro", "httpfs", "azure", "iceberg"):
     d.execute(f"LOAD '{file}'")
 d.execute(f"CREATE SECRET (TYPE azure, CONNECTION_STRING '{connection_string}')")
 d.execute(f"ATTACH '' AS lake (TYPE ICEBERG, ENDPOINT 'http://{catalog}', AUTHORIZATION_TYPE 'none')")
-print(json.dumps(d.execute(query).fetchall()))
+print(pickle.dumps(d.execute(query).fetchall()).hex())
 """
 
 
@@ -68,11 +69,22 @@ class CloudStore(ABC):
     def key(self, owner: str = "lake") -> str:
         """The config with a key."""
 
+    def access(self, owner: str = "lake", address: str | None = None) -> list[str]:
+        return [self.endpoint(owner, address), self.key(owner)]
+
     def settings(self, prefix: str, address: str | None = None, bucket: str = BUCKET) -> list[str]:
-        return [f"lake.url={self.url(prefix, bucket)}", self.endpoint(address=address), self.key()]
+        return [f"lake.url={self.url(prefix, bucket)}", *self.access(address=address)]
+
+    def stop(self) -> None:
+        self.process.kill()
+        self.process.wait()
 
     @abstractmethod
     def create(self, bucket: str) -> None: ...
+
+    @abstractmethod
+    def drop(self, bucket: str) -> None:
+        """The bucket must be empty."""
 
     @abstractmethod
     def names(self, bucket: str = BUCKET) -> list[str]:
@@ -93,7 +105,7 @@ class CloudStore(ABC):
 
     @abstractmethod
     def in_duckdb(self, catalog: str, query: str) -> list[tuple[Any, ...]]:
-        """Rows of numbers and texts. `lake` is the catalog at this address."""
+        """`lake` is the catalog at this address."""
 
 
 class Azurite(CloudStore):
@@ -132,6 +144,9 @@ class Azurite(CloudStore):
     def create(self, bucket: str) -> None:
         self.client.create_container(bucket)
 
+    def drop(self, bucket: str) -> None:
+        self.client.delete_container(bucket)
+
     def names(self, bucket: str = BUCKET) -> list[str]:
         blobs = self.client.get_container_client(bucket).list_blobs()
         return [blob.name for blob in sorted(blobs, key=lambda blob: blob.last_modified)]
@@ -161,7 +176,7 @@ class Azurite(CloudStore):
         nowhere_else = {"https_proxy": f"http://{NOBODY}", "HTTPS_PROXY": f"http://{NOBODY}"}
         done = subprocess.run(command, env=os.environ | nowhere_else, capture_output=True, text=True, timeout=300)
         assert done.returncode == 0, done.stderr
-        return [tuple(row) for row in json.loads(done.stdout.splitlines()[-1])]
+        return list(pickle.loads(bytes.fromhex(done.stdout.splitlines()[-1])))
 
 
 class GoogleStorage(CloudStore):
@@ -205,6 +220,9 @@ class GoogleStorage(CloudStore):
     def create(self, bucket: str) -> None:
         self.call("PUT", f"/{bucket}")
 
+    def drop(self, bucket: str) -> None:
+        self.call("DELETE", f"/{bucket}")
+
     def names(self, bucket: str = BUCKET) -> list[str]:
         found: list[ET.Element] = []
         query = {"list-type": "2"}
@@ -247,4 +265,4 @@ def started(context: Context, cloud: str) -> Iterator[CloudStore]:
                 store.create(BUCKET)
                 yield store
             finally:
-                store.process.kill()
+                store.stop()
