@@ -15,11 +15,11 @@ import pytest
 from confluent_kafka import ElectionType, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from cases.support import engines, s3
+from cases.support import clouds, s3, stores
 from cases.support.broker import Broker, wait_for
-from cases.support.context import logger
+from cases.support.context import Context, logger
 from cases.support.lake_cluster import wait_for_writers, world
-from cases.support.lake_faults import PAD, PARTITIONS, STEPS, TOPIC, Load, check
+from cases.support.lake_faults import PAD, PARTITIONS, STEPS, TOPIC, Load, check, in_duckdb
 
 WIDENED = 20
 # Deaths in one cluster. Each commit and each `verify` costs more as the table grows, so one long round would take hours.
@@ -69,19 +69,19 @@ def goes_on(broker):
     )
 
 
-def check_columns(broker, sent):
+def check_columns(broker, sent, cloud):
     """Each typed column has every value, whichever broker widened it."""
     wanted: Counter[str] = Counter()
     for name, value in map(widened, range(sent)):
         wanted[name] += value
-    d = engines.attached(broker.http, s3.secret_of(broker))
-    found = d.execute(f"SELECT {', '.join(f'sum({name})' for name in wanted)} FROM lake.lipno.{TOPIC}").fetchone()
+    (found,) = in_duckdb(broker, f"SELECT {', '.join(f'sum({name})' for name in wanted)} FROM lake.lipno.{TOPIC}", cloud)
     assert list(found) == list(wanted.values()), (found, wanted)
 
 
 def one_round(context, on, replicas, kills, r):
     """So many deaths in a new cluster; the rows of its table."""
-    with world(context, on, context.values["minio"]) as (cluster, _):
+    stand_in = clouds.started(context, on) if on in clouds.CLOUDS else contextlib.nullcontext()
+    with stand_in as cloud, world(context, cloud or on, context.values["minio"]) as (cluster, _):
         admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "logger": logger("librdkafka")})
         admin.create_topics([NewTopic(TOPIC, PARTITIONS, replicas)])[TOPIC].result(30)
         load = Load(cluster.bootstrap, 400, value_of)
@@ -102,8 +102,8 @@ def one_round(context, on, replicas, kills, r):
             load.stopping.set()
             raise
         acked = load.stop()
-        rows = check(cluster.brokers[0], acked)
-        check_columns(cluster.brokers[0], load.sent)
+        rows = check(cluster.brokers[0], acked, cloud)
+        check_columns(cluster.brokers[0], load.sent, cloud)
         for broker in cluster.brokers[1:]:
             assert broker.lake_command("verify", TOPIC)["ok"]
         return rows
@@ -139,25 +139,33 @@ def test_kills_on_s3(context):
     campaign(context, "S3", 3)
 
 
-@pytest.mark.case("lake cluster: a broker whose store only looks like the cluster's writes nothing and says so")
-def test_look_alike(context):
-    with world(context, "S3") as (cluster, moto), contextlib.ExitStack() as stack:
-        assert moto
-        copy = s3.Moto()
+@pytest.mark.case("lake cluster: killed at every named step, {on}")
+@pytest.mark.parametrize("on", clouds.variants(pytest.mark.soak))
+@campaign_limit
+def test_kills_on_cloud(context: Context, on: str) -> None:
+    campaign(context, on, 3)
+
+
+@stores.case(
+    "lake cluster: a broker whose store only looks like the cluster's writes nothing and says so", pytest.mark.full, s3_needs=()
+)
+def test_look_alike(context: Context, on: str, cloud: clouds.CloudStore | None) -> None:
+    with world(context, cloud or on) as (cluster, moto), contextlib.ExitStack() as stack:
+        original = cloud or stores.S3Store(moto)
+        copy = stack.enter_context(clouds.started(context, on)) if cloud else stores.S3Store(s3.Moto())
         stack.callback(copy.stop)
         claim = "cluster/lipno/_lipno-cluster.json"
-        body = moto.client().get_object(Bucket=s3.BUCKET, Key=claim)["Body"].read()
-        copy.client().put_object(Bucket=s3.BUCKET, Key=claim, Body=body)
+        copy.write(claim, original.read(claim))
         third: Broker = cluster.brokers[2]
         right = third.settings
         third.stop()
-        third.settings = [*right, f"lake.s3.endpoint=http://127.0.0.1:{copy.port}"]
+        third.settings = [*right, *copy.access()]
         third.start()
         why = wait_for("the reason", lambda: third.lake_command("status")["store_error"])
         assert "broker 3 writes no tables" in why and "a file that it has just written" in why, why
         wait_for_writers(third, [1, 2])
         third.stop()
-        assert {k for k in s3.keys(copy.port) if "_lipno-" not in k} == set()
+        assert {k for k in copy.names() if "_lipno-" not in k} == set()
         third.settings = right
         third.start()
         wait_for_writers(third, [1, 2, 3])

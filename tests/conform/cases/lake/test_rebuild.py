@@ -9,9 +9,11 @@ import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from cases.support import engines, s3
+from cases.support import engines, s3, stores
 from cases.support.broker import wait_for
-from cases.support.lake_faults import TOPIC, Load, world
+from cases.support.clouds import CloudStore
+from cases.support.context import Context
+from cases.support.lake_faults import TOPIC, Load, in_duckdb, world
 from cases.support.topics import alter, create, send, wait_for_lake
 
 
@@ -109,18 +111,19 @@ def test_killed(context):
         context.note(f"{kills} kills, {rows:,} rows")
 
 
-@pytest.mark.case("lake rebuild: it ends although a commit of new rows is always under way")
+@stores.case("lake rebuild: it ends although a commit of new rows is always under way", pytest.mark.full, s3_needs=())
 @pytest.mark.limit(300)
-def test_overtaken(context):
+def test_overtaken(context: Context, on: str, cloud: CloudStore | None) -> None:
     passes = []
 
     def slow_commits(method: str, path: str) -> None:
         """A version of the table takes far longer to store than new rows wait. A pass of the rebuild takes longer still."""
-        if method == "PUT" and "/snap-" in path:
-            passes.extend([path] if "/rebuild/" in path else [])
-            time.sleep(3 if "/rebuild/" in path else 1)
+        key = stores.key_of(path)
+        if method == "PUT" and "/snap-" in key:
+            passes.extend([key] if "/rebuild/" in key else [])
+            time.sleep(3 if "/rebuild/" in key else 1)
 
-    with world(context, "S3") as (broker, proxy):
+    with world(context, cloud or on) as (broker, proxy):
         load = Load(broker.bootstrap, 100)
         try:
             wait_for("the table's first rows", lambda: any(t["rows"] for t in broker.lake_command("status")["tables"]))
@@ -132,15 +135,14 @@ def test_overtaken(context):
         finally:
             proxy.before = lambda *_: None
             acked = load.stop()
-        check_all(broker, acked)
+        check_all(broker, acked, cloud)
 
 
-def check_all(broker, acked):
+def check_all(broker, acked, cloud=None):
     """As `check` does, but for values that an earlier rebuild without values cost."""
     wait_for_lake(broker.lake_command, TOPIC, 120)
     verdict = broker.lake_command("verify", TOPIC)
     assert verdict["ok"], json.dumps(verdict)
-    d = engines.attached(broker.http, s3.secret_of(broker))
-    found = d.execute(f"SELECT kafka_partition, kafka_offset FROM lake.lipno.{TOPIC} ORDER BY ALL").fetchall()
+    found = in_duckdb(broker, f"SELECT kafka_partition, kafka_offset FROM lake.lipno.{TOPIC} ORDER BY ALL", cloud)
     assert len(found) == len(set(found)) == len(acked), f"{len(found)} rows, {len(acked)} acknowledged"
     return len(found)

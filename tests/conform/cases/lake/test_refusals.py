@@ -3,12 +3,11 @@
 import contextlib
 import re
 from collections.abc import Callable, Iterator
-from urllib.parse import unquote
 
 import pytest
 from confluent_kafka import Producer
 
-from cases.support import s3
+from cases.support import s3, stores
 from cases.support.broker import Broker, wait_for
 from cases.support.cluster import Cluster
 from cases.support.cold import COLD, QUICK, values, wait_released
@@ -23,11 +22,11 @@ DENIED = 403, b"<Error><Code>AccessDenied</Code></Error>"
 
 
 @contextlib.contextmanager
-def behind(context: Context, rule: Callable[[Request], Answer], *settings: str) -> Iterator[tuple[Broker, s3.Minio]]:
-    with s3.minio(context) as store:
+def behind(context: Context, on: str, rule: Callable[[Request], Answer], *settings: str) -> Iterator[tuple[Broker, stores.Store]]:
+    with stores.started(context, on) as store:
         proxy = s3.Proxy(store.port)
         proxy.rule = rule
-        own = [*QUICK, *s3.settings(proxy.port, "lake"), *store.settings, *settings]
+        own = [*QUICK, *store.settings("lake", f"127.0.0.1:{proxy.port}"), *settings]
         with Broker(context.binary, context.work / f"broker-{store.port}", own) as broker:
             yield broker, store
         proxy.stop()
@@ -50,7 +49,7 @@ def test_checksums(context: Context) -> None:
             refusal = 400, f"<Error><Code>InvalidRequest</Code><Message>{message}</Message></Error>".encode()
             return refusal if request.method == "PUT" and signed != wanted else None
 
-        with behind(context, rule) as (broker, _):
+        with behind(context, "S3", rule) as (broker, _):
             expect(broker.lake_command("status")["store_error"], None)
             goes_on(broker, 1)
 
@@ -59,19 +58,20 @@ def test_checksums(context: Context) -> None:
     with_store({"content-md5"}, "Missing required header for this request: Content-Md5")
 
 
-@pytest.mark.case("refusals: commits, saves and releases go on while deletes are denied")
-@pytest.mark.needs("minio")
-def test_no_deletes(context: Context) -> None:
+@stores.case("refusals: commits, saves and releases go on while deletes are denied", pytest.mark.full)
+def test_no_deletes(context: Context, on: str) -> None:
     is_denied = True
 
     def rule(request: Request) -> Answer:
-        if not (is_denied and request.path.endswith("?delete")):
+        if not (is_denied and stores.is_removal(request)):
             return None
+        if not request.path.endswith("?delete"):
+            return DENIED
         keys = re.findall(b"<Key>.*?</Key>", request.body)
         errors = b"".join(b"<Error>%b<Code>AccessDenied</Code><Message>No</Message></Error>" % key for key in keys)
         return 200, b"<DeleteResult>%b</DeleteResult>" % errors
 
-    with behind(context, rule, "lake.orphan.age.ms=1000") as (broker, _):
+    with behind(context, on, rule, "lake.orphan.age.ms=1000") as (broker, _):
         assert "files cannot be removed" in broker.lake_command("status")["store_error"]
         goes_on(broker, 70 if context.full else 4)
         assert "cannot be saved" not in broker.log_text()
@@ -95,7 +95,7 @@ class Failing:
         self.stored: list[str] = []
 
     def rule(self, request: Request) -> Answer:
-        path = unquote(request.path).removeprefix(f"/{s3.BUCKET}/")
+        path = stores.key_of(request.path)
         if self.pattern and re.fullmatch(self.pattern, f"{request.method} {path}"):
             self.denials += 1
             return DENIED
@@ -104,7 +104,7 @@ class Failing:
         return None
 
     @contextlib.contextmanager
-    def leaves_nothing(self, store: s3.Minio, pattern: str, left: str) -> Iterator[None]:
+    def leaves_nothing(self, store: stores.Store, pattern: str, left: str) -> Iterator[None]:
         """The block starts a job that fails. Files of its later attempts whose names match `left` must go."""
         self.denials = 0
         self.pattern = pattern
@@ -114,17 +114,16 @@ class Failing:
         files = wait_for("another attempt", lambda: {path for path in self.stored[:] if re.search(left, path)})
         denials = self.denials
         wait_for("its failure", lambda: self.denials > denials)
-        wait_for(f"the removal of {files}", lambda: not files & s3.keys(store.port), 30)
+        wait_for(f"the removal of {files}", lambda: files.isdisjoint(store.names()), 30)
         self.pattern = ""
 
 
-@pytest.mark.case("refusals: a job that keeps failing leaves no files")
-@pytest.mark.needs("minio")
+@stores.case("refusals: a job that keeps failing leaves no files", pytest.mark.full)
 @pytest.mark.limit(240)
-def test_no_piles(context: Context) -> None:
+def test_no_piles(context: Context, on: str) -> None:
     failing = Failing()
     commits = r"PUT .*/metadata/snap-.*"
-    with behind(context, failing.rule, "lake.upkeep.interval.ms=3600000") as (broker, store):
+    with behind(context, on, failing.rule, "lake.upkeep.interval.ms=3600000") as (broker, store):
         producer = Producer({"bootstrap.servers": broker.bootstrap})
 
         def produce(n: float) -> None:
@@ -162,13 +161,12 @@ def test_no_piles(context: Context) -> None:
         assert broker.lake_command("verify", "t")["ok"]
 
 
-@pytest.mark.case("refusals: three brokers share a bucket that denies deletes")
-@pytest.mark.needs("minio")
+@stores.case("refusals: three brokers share a bucket that denies deletes", pytest.mark.full)
 @pytest.mark.full
-def test_shared_without_deletes(context: Context, minio: s3.Minio) -> None:
-    proxy = s3.Proxy(minio.port)
-    proxy.rule = lambda request: DENIED if request.path.endswith("?delete") else None
-    cluster = Cluster(context.binary, context.work, [*QUICK, *s3.settings(proxy.port, "lake"), *minio.settings])
+def test_shared_without_deletes(context: Context, store: stores.Store) -> None:
+    proxy = s3.Proxy(store.port)
+    proxy.rule = lambda request: DENIED if stores.is_removal(request) else None
+    cluster = Cluster(context.binary, context.work, [*QUICK, *store.settings("lake", f"127.0.0.1:{proxy.port}")])
     try:
         wait_for_writers(cluster.brokers[0], [1, 2, 3])
         goes_on(cluster.brokers[0], 3)
@@ -178,18 +176,17 @@ def test_shared_without_deletes(context: Context, minio: s3.Minio) -> None:
         cluster.kill()
 
 
-@pytest.mark.case("refusals: saves that keep failing leave no pile of parts")
-@pytest.mark.needs("minio")
-def test_failing_saves(context: Context) -> None:
+@stores.case("refusals: saves that keep failing leave no pile of parts", pytest.mark.full)
+def test_failing_saves(context: Context, on: str) -> None:
     refused = 0
 
     def rule(request: Request) -> Answer:
         nonlocal refused
-        is_save = request.method == "PUT" and bool(re.search(r"_lipno-saves/lipno/\d{20}$", request.path))
+        is_save = request.method == "PUT" and bool(re.search(r"_lipno-saves/lipno/\d{20}$", stores.key_of(request.path)))
         refused += is_save
         return DENIED if is_save else None
 
-    with behind(context, rule, "lake.saves=true") as (broker, store):
+    with behind(context, on, rule, "lake.saves=true") as (broker, store):
         wait_for("six attempts", lambda: refused >= 6)
         broker.kill()
-        assert len([key for key in s3.keys(store.port) if "/parts/" in key]) <= 1
+        assert len([key for key in store.names() if "/parts/" in key]) <= 1

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from cases.support import s3
 from cases.support.broker import wait_for
+from cases.support.clouds import CloudStore
 from cases.support.cluster import Cluster
 
 SETTINGS = [
@@ -24,7 +25,7 @@ SETTINGS = [
 @contextlib.contextmanager
 def world(context, on, minio=None, own=None) -> Iterator[tuple[Cluster, s3.Moto | None]]:
     """Three brokers and their lake. All that may write it do. `own`: settings in place of those for a short test.
-    With `on` as `given`, they name the lake."""
+    With `on` as `given`, they name the lake. `on` may also be a `CloudStore`."""
     context.allow_lost_connections()
     with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder, contextlib.ExitStack() as stack:
         moto, settings = None, list(own or SETTINGS)
@@ -37,6 +38,8 @@ def world(context, on, minio=None, own=None) -> Iterator[tuple[Cluster, s3.Moto 
             stack.callback(moto.stop)
             # The three would keep moto busy with commits that lose.
             settings += [*s3.settings(moto.port, "cluster"), *([] if own else ["lake.commit.interval.ms=1000"])]
+        elif isinstance(on, CloudStore):
+            settings += on.settings("cluster")
         if on == "shared folder":
             settings += [f"lake.url={folder}/lake", "lake.shared=true"]
         cluster = Cluster(context.binary, Path(folder), settings)

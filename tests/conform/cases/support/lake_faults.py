@@ -7,6 +7,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Iterator
+from typing import Any
 
 from confluent_kafka import Producer
 
@@ -89,16 +90,20 @@ class Load:
         return self.acked
 
 
+def in_duckdb(broker: Broker, query: str, cloud: CloudStore | None) -> list[tuple[Any, ...]]:
+    """Without `cloud`, the broker's lake is a folder or in S3."""
+    if cloud:
+        return cloud.in_duckdb(broker.http, query)
+    return list(engines.attached(broker.http, s3.secret_of(broker)).execute(query).fetchall())
+
+
 def check(broker, acked, cloud=None):
     """Every acknowledged record is one row, with its bytes, and the table equals the log."""
     wait_for_lake(broker.lake_command, TOPIC, 120)
     verdict = broker.lake_command("verify", TOPIC)
     assert verdict["ok"], json.dumps(verdict)
     query = f"SELECT kafka_partition, kafka_offset, decode(kafka_value) FROM lake.lipno.{TOPIC} ORDER BY ALL"
-    if cloud:
-        rows = cloud.in_duckdb(broker.http, query)
-    else:
-        rows = engines.attached(broker.http, s3.secret_of(broker)).execute(query).fetchall()
+    rows = in_duckdb(broker, query, cloud)
     found = [(partition, offset, text.encode()) for partition, offset, text in rows]
     # A producer whose broker dies may report no offset (None or -1) for what the broker had already. Only those records
     # are compared without one; no two have the same value.
