@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from cases.support import s3
-from cases.support.clouds import CloudStore
+from cases.support.stores import Store
 
 
 class Lake(ABC):
@@ -113,7 +113,7 @@ class BucketLake(Lake):
 
 
 class CloudLake(Lake):
-    def __init__(self, store: CloudStore, name: str) -> None:
+    def __init__(self, store: Store, name: str) -> None:
         store.create(name)
         self.store = store
         self.name = name

@@ -9,9 +9,9 @@ import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from cases.careless.lakes import BucketLake, Buckets
+from cases.careless.lakes import BucketLake, Buckets, CloudLake
 from cases.cold.replays import Replays, counts, replay, value_of
-from cases.support import compat, engines, s3
+from cases.support import compat, s3, stores
 from cases.support.broker import Broker, wait_for
 from cases.support.cluster import Cluster
 from cases.support.cold import COLD, QUICK, cold, restore, wait_released
@@ -97,13 +97,11 @@ def send_flights(bootstrap: str) -> list[tuple[int, int, bytes, bytes]]:
     return sorted(sent)
 
 
-@pytest.mark.case("cold: the flights come back from a copy of the bucket")
-@pytest.mark.needs("minio")
+@stores.case("cold: the flights come back from a copy of the bucket", pytest.mark.full)
 @pytest.mark.limit(400)
 @pytest.mark.full
-def test_flights_from_copy(context: Context, minio: s3.Minio, folder: str) -> None:
-    buckets = Buckets(minio)
-    original = BucketLake(buckets, "original")
+def test_flights_from_copy(context: Context, store: stores.Store, folder: str) -> None:
+    original = CloudLake(store, "original")
     settings = ["lake.commit.interval.ms=2000", "log.retention.check.interval.ms=500"]
     with Cluster(context.binary, Path(folder), [*settings, *original.settings], envs=[SECRET] * 3) as cluster:
         first = cluster.brokers[0]
@@ -114,10 +112,10 @@ def test_flights_from_copy(context: Context, minio: s3.Minio, folder: str) -> No
         settled(first, "flights")
         wait_released(first, "flights", len(sent))
 
-    copy = BucketLake(buckets, "copy")
+    copy = CloudLake(store, "copy")
     original.copy_to(copy, original.keys())
     original.remove(original.keys())
-    buckets.client.delete_bucket(Bucket=original.name)
+    store.drop(original.name)
     for broker in cluster.brokers[1:]:
         shutil.rmtree(broker.data)
 
@@ -131,9 +129,8 @@ def test_flights_from_copy(context: Context, minio: s3.Minio, folder: str) -> No
         consumed = compat.read(first, "flights", PARTITIONS)
         assert [(r.partition, offset, r.key, r.value) for offset, r in consumed] == sent
 
-        duckdb = engines.attached(first.http, s3.secret_of(first))
         rows = "SELECT kafka_partition, kafka_offset, kafka_key, kafka_value FROM lake.lipno.flights ORDER BY 1, 2"
-        assert duckdb.execute(rows).fetchall() == sent
+        assert store.in_duckdb(first.http, rows) == sent
         miles = sum(json.loads(value)["distance"] for *_, value in sent)
-        expect(duckdb.execute("SELECT sum(distance) FROM lake.lipno.flights").fetchone(), (miles,))
+        expect(store.in_duckdb(first.http, "SELECT sum(distance) FROM lake.lipno.flights"), [(miles,)])
     context.note(f"{len(sent):,} flights")

@@ -13,9 +13,10 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from cases.support import compat, compat_cluster, matrix, published, sql
+from cases.support import compat, compat_cluster, matrix, published, sql, stores
 from cases.support.broker import FROM_TABLES, Broker, wait_for
 from cases.support.clients import confluent
+from cases.support.clouds import CloudStore
 from cases.support.cluster import Cluster
 from cases.support.cold import COLD, QUICK, cold, restore, values, wait_released
 from cases.support.context import Context
@@ -130,18 +131,18 @@ def test_unsaved_entry(context: Context) -> None:
             expect(published.column(glue.catalog(port), "t"), list(range(n + 1)))
 
 
-@pytest.mark.case("cold: a commit that lands during a save gets a save of its own")
+@stores.case("cold: a commit that lands during a save gets a save of its own", pytest.mark.full, s3_needs=())
 @pytest.mark.limit(180)
-def test_commit_during_save(context: Context) -> None:
+def test_commit_during_save(context: Context, on: str, cloud: CloudStore | None) -> None:
     is_saving, may_save = threading.Event(), threading.Event()
 
     def hold(method: str, path: str) -> None:
         """The first save after a start stores the groups' offsets once it is announced, and before it reads the tables."""
-        if method == "PUT" and "_lipno-saves/" in path and not is_saving.is_set():
+        if method == "PUT" and "_lipno-saves/" in stores.key_of(path) and not is_saving.is_set():
             is_saving.set()
             may_save.wait()
 
-    with world(context, "S3") as (b, proxy):
+    with world(context, cloud or on) as (b, proxy):
         create(b.bootstrap, "t", remote_storage_enable="true", retention_bytes="-1")
         send(b.bootstrap, "t", published.numbers(1))
         wait_for(lambda: f"the first save: {status(b, 't')}", lambda: cold(b, "t")["unsaved_offsets"] == 0)

@@ -200,6 +200,11 @@ class Storage:
             case "PUT", "":
                 self.buckets[bucket] = Bucket()
                 return Reply(200)
+            case "DELETE", "":
+                if self.bucket(bucket).objects:
+                    raise Refusal(409, "BucketNotEmpty")
+                del self.buckets[bucket]
+                return Reply(204)
             case "GET", "":
                 return self.bucket(bucket).list(query)
             case "GET" | "HEAD", _:
