@@ -1,4 +1,4 @@
-"""Imports: files of a folder in all their states, and files of MinIO while brokers are killed."""
+"""Imports: files of a folder in all their states, and files of a bucket while brokers are killed."""
 
 import gzip
 import json
@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from cases.commands import importing
-from cases.commands.importing import SOURCE, wait_until
+from cases.commands.importing import wait_until
 from cases.commands.program import Lipno, consumed
-from cases.support import engines, s3
+from cases.support import engines, s3, stores
 from cases.support.broker import Broker
 from cases.support.cluster import Cluster
 from cases.support.context import Context
@@ -142,8 +142,8 @@ def test_rotation(context: Context, folder: str) -> None:
 class Dropper:
     """Puts files with numbered rows into the bucket: many small ones, and some that take several transactions."""
 
-    def __init__(self, port: int, chance: random.Random) -> None:
-        self.client = s3.client(port, s3.READER)
+    def __init__(self, store: stores.Store, chance: random.Random) -> None:
+        self.store = store
         self.chance = chance
         self.rows: dict[str, int] = {}
 
@@ -153,7 +153,7 @@ class Dropper:
             text = "n,padding\n" + "".join(f"{n},{'x' * padding}\n" for n in range(rows))
         else:
             text = "".join(f'{{"n": {n}, "padding": "{"x" * padding}"}}\n' for n in range(rows))
-        self.client.put_object(Bucket=s3.BUCKET, Key=f"drop/{name}", Body=text.encode())
+        self.store.write(f"drop/{name}", text.encode())
         self.rows[name] = rows
 
     def drop_some(self, with_large: bool) -> None:
@@ -163,23 +163,23 @@ class Dropper:
             self.drop(2_000, 10_000)
 
 
-@pytest.mark.case("imports: kills double and lose no row")
-@pytest.mark.needs("minio")
+@stores.case("imports: kills double and lose no row", pytest.mark.soak)
 @pytest.mark.limit(240, full=7200)
-def test_kills(context: Context, folder: str, minio: s3.Minio) -> None:
+def test_kills(context: Context, folder: str, store: stores.Store) -> None:
     # A slice of the soak has a seed, and more time than the gate.
     short_kills = "40" if "LIPNO_SEED" in os.environ else "2"
     kills = int(os.environ.get("IMPORT_KILLS", "200" if context.full else short_kills))
     chance = random.Random(context.seed(1))
-    dropper = Dropper(minio.port, chance)
+    dropper = Dropper(store, chance)
     dropper.drop_some(with_large=False)
 
-    with Cluster(context.binary, Path(folder), importing.settings(minio.port)) as cluster:
+    source = store.url("drop")
+    with Cluster(context.binary, Path(folder), [f"import.sources={source}", *store.access("import")]) as cluster:
         lipno = Lipno.at(context, cluster.brokers[0])
         lipno("topic", "create", "sales", "--partitions", "3")
         for start in (min(dropper.rows)[:1], "*.csv"):
-            has(lipno("import", "add", "shop", "--from", f"{SOURCE}/{start}", "--topic", "sales", code=2), "below a prefix")
-        lipno("import", "add", "shop", "--from", SOURCE, "--topic", "sales")
+            has(lipno("import", "add", "shop", "--from", f"{source}/{start}", "--topic", "sales", code=2), "below a prefix")
+        lipno("import", "add", "shop", "--from", source, "--topic", "sales")
 
         interrupted = 0
         for turn in range(kills):
