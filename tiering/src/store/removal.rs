@@ -9,6 +9,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const MOVED_BYTES_MAX: u64 = 2 << 30;
+/// Larger objects pass through memory one at a time, however many moves a caller begins.
+const SMALL_MOVE_BYTES_MAX: u64 = 8 << 20;
 /// Evidence is refused at this age. Long work renews it at `RENEWED_AFTER`, so that a slow request does not fail the next.
 const VALID_FOR: Duration = Duration::from_secs(300);
 const RENEWED_AFTER: Duration = Duration::from_secs(10);
@@ -103,9 +105,20 @@ impl Store {
             }
         }
 
-        let missing = || Error::NotFound { path: from.into(), source: "it cannot be moved".into() };
-        let bytes = self.get(from, MOVED_BYTES_MAX).await?.ok_or_else(missing).map_err(StoreError::from)?;
-        self.put_over(to, bytes).await?;
+        match self.copy_through_memory(from, to, SMALL_MOVE_BYTES_MAX).await {
+            Err(StoreError::TooLarge { .. }) => {
+                let _turn = self.large_move.lock().await;
+                self.check_evidence(evidence)?;
+                self.copy_through_memory(from, to, MOVED_BYTES_MAX).await?;
+            }
+            copied => copied?,
+        }
         Ok(self.delete(evidence, from).await?)
+    }
+
+    async fn copy_through_memory(&self, from: &str, to: &str, bytes_max: u64) -> Result<(), StoreError> {
+        let missing = || Error::NotFound { path: from.into(), source: "it cannot be moved".into() };
+        let bytes = self.get(from, bytes_max).await?.ok_or_else(missing)?;
+        self.put_over(to, bytes).await
     }
 }
