@@ -24,6 +24,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// For the leaders' reports.
 const OPENING: Duration = Duration::from_secs(30);
 const FORCE: &str = "Nothing was promoted; --force promotes what is here";
+const FORCED: &str = "the source was not asked, so its last records and group offsets may be missing here, and a transaction \
+    may be here only in part";
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Promoted {
@@ -220,7 +222,9 @@ pub async fn promote(
     let waiting =
         BTreeMap::from_iter(topics.iter().filter(is_copied).map(|topic| (topic.id, Stillness::default())));
     if is_forced || waiting.is_empty() {
-        return open(broker, name, topics).await.map(|()| Promoted { promoted, warnings: Vec::new() });
+        open(broker, name, topics).await?;
+        let warnings = Vec::from_iter((!waiting.is_empty()).then(|| FORCED.to_string()));
+        return Ok(Promoted { promoted, warnings });
     }
     if mirror.is_paused {
         return Err(format!("the mirror is paused. {FORCE}"));

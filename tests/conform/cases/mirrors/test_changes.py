@@ -98,7 +98,7 @@ def test_changed_source(context: Context) -> None:
         create(source.bootstrap, "sound")
         send(source.bootstrap, "sound", numbers(0, 50))
         wait_for("the cause", lambda: "so nothing is copied" in wait_state(lipno, "sound", "failing", lag=None)["error"])
-        lipno("mirror", "promote", "m", "sound", "--force")
+        assert "warning: the source was not asked" in lipno("mirror", "promote", "m", "sound", "--force")
         assert ends(target.bootstrap, "sound") == [30]
         lipno("mirror", "remove", "m", "--delete-topics", "--yes")
         assert [topic["name"] for topic in lipno.json("topic", "list")["topics"]] == ["sound", "taken"]
