@@ -173,6 +173,12 @@ fn sort_out(
     let taken = Vec::from_iter(checked.topics.extract_if(.., |topic| is_taken(topic)));
 
     if taken.iter().any(|topic| topic == SCHEMAS_TOPIC) {
+        if settings.adopt && image.registry.topic.is_some() {
+            return Err(format!(
+                "this cluster's registry writes {SCHEMAS_TOPIC}: if the source's schemas began as a copy of these, run lipno schema \
+                 release first. Otherwise give --no-schemas"
+            ));
+        }
         return Err(format!(
             "both clusters have {SCHEMAS_TOPIC}, and their schema ids would collide: give --no-schemas, and name the source's registry \
              with --topic-config lake.schema.registry.url=URL"

@@ -187,6 +187,26 @@ def test_there_and_back(context: Context) -> None:
         assert not mirroring.errors(first) + mirroring.errors(second)
 
 
+@pytest.mark.case("mirrors: the way back names the step that a registry needs")
+def test_back_with_schemas(context: Context) -> None:
+    with Broker(context.binary, context.work / "a", QUICK) as first, Broker(context.binary, context.work / "b", QUICK) as second:
+        at_first = Lipno.at(context, first)
+        at_second = Lipno.at(context, second)
+        schema = context.work / "orders-value.avsc"
+        schema.write_text('"string"')
+        at_first("schema", "add", str(schema))
+
+        at_second("mirror", "add", "there", "--from", first.bootstrap)
+        wait_copied(first.bootstrap, second.bootstrap, "_schemas")
+        at_second("mirror", "promote", "there", "--all")
+        at_second("schema", "adopt")
+
+        back = ["mirror", "add", "back", "--from", second.bootstrap, "--adopt"]
+        has(at_first(*back, code=2), "lipno schema release")
+        at_first("schema", "release")
+        at_first(*back)
+
+
 @pytest.mark.case("mirrors: a cold copy keeps what its source has deleted, and goes on after a restore")
 @pytest.mark.limit(240)
 def test_history(context: Context) -> None:
