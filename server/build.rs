@@ -1,4 +1,4 @@
-//! Tells the program the commit that it is built from, as `LIPNO_COMMIT`.
+//! Tells `lipno` and `lipno-sql` the commit that they are built from, as `LIPNO_COMMIT`.
 
 use std::path::Path;
 use std::process::Command;
@@ -24,6 +24,7 @@ fn commit() -> Option<String> {
 }
 
 fn main() {
-    println!("cargo::rerun-if-changed=build.rs");
+    // If no file is named, cargo runs this again at each change of the package.
+    println!("cargo::rerun-if-changed=Cargo.toml");
     println!("cargo::rustc-env=LIPNO_COMMIT={}", commit().as_deref().unwrap_or("unknown"));
 }

@@ -15,13 +15,14 @@ use std::sync::Arc;
 use tracing_subscriber::EnvFilter;
 
 const FILE_BYTES_MAX: u64 = 4 << 20;
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("LIPNO_COMMIT"), ")");
 /// The variable in which `lipno sql` says how to reach the broker and its lake. It may hold secrets, and arguments
 /// would be shown to other users.
 const HELLO: &str = "HELLO_FROM_LIPNO";
 
 /// SQL over Lipno's live tables. Without a subcommand, serves PostgreSQL's protocol.
 #[derive(Parser)]
-#[command(name = "lipno-sql", version)]
+#[command(name = "lipno-sql", version = VERSION)]
 struct Args {
     /// Address of a broker's HTTP port, with https:// before it for TLS
     #[arg(long, global = true, value_name = "HOST:PORT", default_value = "127.0.0.1:8181")]

@@ -35,6 +35,14 @@ def is_gone(pid: int) -> bool:
         return True
 
 
+@pytest.mark.case("sql: lipno-sql shows the version and commit of its broker")
+def test_version(context: Context) -> None:
+    of_broker = subprocess.check_output([context.values["sql_broker"], "--version"], text=True)
+    own = subprocess.check_output([program(context), "--version"], text=True)
+
+    assert own == of_broker.replace("lipno", "lipno-sql").partition(", format")[0] + ")\n"
+
+
 @pytest.mark.case("sql: a broker starts lipno-sql again and ends it and goes on without it")
 @pytest.mark.limit(200)
 def test_beside(context: Context) -> None:
