@@ -5,6 +5,7 @@ use crate::engine::{self, Bounds, Engine};
 use crate::error::{Error, Result, code};
 use crate::lake::Lake;
 use crate::lake::broker::{Broker, Login, OWNER, Proof};
+use crate::password::Password;
 use crate::views::Views;
 use crate::{serve, shell};
 use clap::Parser;
@@ -14,8 +15,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use tracing_subscriber::EnvFilter;
 
-const FILE_BYTES_MAX: u64 = 4 << 20;
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("LIPNO_COMMIT"), ")");
+const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The variable in which `lipno sql` says how to reach the broker and its lake. It may hold secrets, and arguments
 /// would be shown to other users.
 const HELLO: &str = "HELLO_FROM_LIPNO";
@@ -70,15 +71,11 @@ pub fn read(flag: &str, path: &Path) -> Result<Vec<u8>> {
 impl Args {
     fn login(&self) -> Result<Option<Login>> {
         let Some((user, file)) = self.user.as_ref().zip(self.password_file.as_ref()) else { return Ok(None) };
-        let password = String::from_utf8_lossy(&read("--password-file", file)?)
-            .trim_start_matches('\u{feff}')
-            .trim_end_matches(['\r', '\n'])
-            .to_string();
         Ok(Some(Login {
             user: user.as_str().into(),
             address: None,
             // `None` is the place for the token that the broker gives for the password.
-            proof: Proof::Password(password, None.into()),
+            proof: Proof::Password(Password::of_file(file)?, None.into()),
         }))
     }
 
@@ -119,7 +116,7 @@ impl Args {
         let with_token = hello.login.map(|given| Login {
             user: given.user.into(),
             address: None,
-            proof: Proof::Password(given.password, None.into()),
+            proof: Proof::Password(given.password.into(), None.into()),
         });
         let given_login = self.login()?.or(with_token).map(Arc::new);
         let process_login =

@@ -14,6 +14,7 @@ mod limits;
 mod log;
 mod memory;
 mod names;
+mod password;
 mod plan;
 mod serve;
 mod session;

@@ -7,6 +7,7 @@
 
 use crate::clock;
 use crate::error::{CatalogReason, Error, Result, code, fail};
+use crate::password::Password;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use reqwest::redirect::Policy;
@@ -29,7 +30,7 @@ pub const OWNER: &str = "Owner:lipno-sql";
 pub enum Proof {
     None,
     /// With the token that it has got. The password is kept, because a token lasts an hour.
-    Password(String, Mutex<Option<String>>),
+    Password(Password, Mutex<Option<String>>),
     /// Somebody whom the broker that has started this process knows already.
     Principal(String),
 }
@@ -204,8 +205,9 @@ impl Broker {
     pub async fn log_in(&self, login: &Login) -> Result<Option<String>> {
         let Proof::Password(password, token) = &login.proof else { return Ok(None) };
 
+        let password = password.current();
         let form =
-            [("grant_type", "client_credentials"), ("client_id", &login.user), ("client_secret", password)];
+            [("grant_type", "client_credentials"), ("client_id", &login.user), ("client_secret", &password)];
         let request = self.http.post(format!("{}/v1/oauth/tokens", self.url)).form(&form);
         let answer = match self.exchange(request, login.address).await {
             Err(error) if error.code == code::NO_LOGIN => {

@@ -167,7 +167,7 @@ impl Port {
                 fail!(PROTOCOL, "a password was expected")
             };
             // `None` is the place for the token that the broker gives for the password.
-            login.proof = Proof::Password(password.text()?, None.into());
+            login.proof = Proof::Password(password.text()?.into(), None.into());
             broker.log_in(&login).await?;
         } else if &*login.user == ANONYMOUS {
             // Any call shows whether the broker lets anonymous users in.

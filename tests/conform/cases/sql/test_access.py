@@ -170,3 +170,10 @@ def test_access(context: Context) -> None:
                 refused(alice, "SELECT * FROM secret_view", "42501")
             s.change_certificate(s.new)
             wait_for("the new certificate", lambda: served(port) == served(apart.port) == s.served(broker))
+
+            # Its own password changes while it runs.
+            s.passwords["admin"] = s.password("later")
+            password.write_text(s.passwords["admin"])
+            subprocess.run([broker.binary, "user", "password", "admin", *own, f"--password-file={password}"], check=True)
+            with log_in(s, apart.port, "admin") as admin:
+                admin.execute("CREATE VIEW later AS SELECT 1")
