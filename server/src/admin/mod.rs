@@ -76,7 +76,7 @@ pub(crate) struct Reply {
     #[serde(default)]
     pub(crate) is_same_password: bool,
     /// What the administrator should know besides.
-    notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 /// Writes a change of a user to the audit log.

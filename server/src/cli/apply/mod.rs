@@ -105,7 +105,8 @@ impl ApplyArgs {
         }
 
         let cluster = self.flags.connect(before.without_command()).await?;
-        let target = Target { access: self.flags.access(&cluster, before).await?, cluster };
+        let access = self.flags.access(&cluster, before).await?;
+        let target = Target { cluster, access, shown_notes: Default::default() };
         let plan = self.checked_plan(wanted, &target).await?;
         if plan.steps.is_empty() {
             return Ok(Answer::done(

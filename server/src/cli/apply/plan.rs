@@ -18,6 +18,8 @@ use lipno_broker::config::topic::DEFINITIONS;
 use metadata::{Acl, MirrorSettings};
 use std::collections::{BTreeMap, BTreeSet};
 
+const OWN_RIGHTS: &str = "this removes rights of your own user. Unless it is a super user, it may not be able to apply a file again";
+
 #[derive(Default)]
 pub struct Plan {
     pub steps: Vec<Step>,
@@ -168,9 +170,13 @@ impl Planner<'_> {
         }
     }
 
+    fn is_caller(&self, user: &str) -> bool {
+        self.present.caller.as_deref() == Some(user)
+    }
+
     fn users(&mut self, wanted: BTreeMap<String, Option<String>>) {
         for (name, user) in &self.present.users {
-            let is_needed = wanted.contains_key(name) || user.is_super_user || user.is_caller;
+            let is_needed = wanted.contains_key(name) || user.is_super_user || self.is_caller(name);
             if !is_needed && self.prunes(PrunedKind::Users, format!("user {name}")) {
                 self.last_steps.push(Step::DeleteUser(name.clone()));
             }
@@ -186,8 +192,9 @@ impl Planner<'_> {
                     self.plan.steps.push(Step::SetPassword { name, password, is_new: true })
                 }
                 (Some(user), Some(password)) if user.has_other_password => {
+                    let is_caller = self.is_caller(&name);
                     let step = Step::SetPassword { name, password, is_new: false };
-                    if user.is_caller { self.own_password = Some(step) } else { self.plan.steps.push(step) }
+                    if is_caller { self.own_password = Some(step) } else { self.plan.steps.push(step) }
                 }
                 (Some(_), _) => {}
             }
@@ -212,6 +219,11 @@ impl Planner<'_> {
         let mut removed = Vec::from_iter(present.acls.difference(wanted).cloned());
         removed.retain(|acl| self.prunes(PrunedKind::Acls, format!("acl {acl}")));
         removed.sort_by_key(|acl| !acl.allows);
+
+        let is_own = |acl: &Acl| acl.principal.strip_prefix("User:").is_some_and(|user| self.is_caller(user));
+        if removed.iter().any(|acl| acl.allows && is_own(acl)) {
+            self.plan.notes.push(OWN_RIGHTS.into());
+        }
         self.last_steps.extend(removed.into_iter().map(Step::RemoveAcl));
     }
 
@@ -386,11 +398,11 @@ mod tests {
     fn the_callers_password_changes_last_and_no_super_user_goes() {
         let users = [
             ("admin", PresentUser { is_super_user: true, ..PresentUser::default() }),
-            ("job", PresentUser { is_caller: true, has_other_password: true, ..PresentUser::default() }),
+            ("job", PresentUser { has_other_password: true, ..PresentUser::default() }),
             ("old", PresentUser::default()),
         ];
-        let present =
-            Present { users: users.map(|(name, user)| (name.into(), user)).into(), ..Present::default() };
+        let users = users.map(|(name, user)| (name.into(), user)).into();
+        let present = Present { caller: Some("job".into()), users, ..Present::default() };
         let wanted = Wanted { users: Some([("job".into(), Some("new".into()))].into()), ..Wanted::default() };
 
         let steps = plan(wanted, &present, &[PrunedKind::Users]).steps;
@@ -398,6 +410,19 @@ mod tests {
             Vec::from_iter(steps.iter().map(|step| step.shown().to_string())),
             ["- user old", "~ user job: another password"]
         );
+    }
+
+    #[test]
+    fn a_caller_who_prunes_own_rights_is_warned() {
+        let parse = |file| super::super::file::parse(file, "".as_ref()).unwrap();
+        let notes = |caller: &str, pruned: &[PrunedKind]| {
+            let acls = parse("acls: [{allow-principal: 'User:job', cluster: true, operation: Alter}]").acls;
+            let present = Present { caller: Some(caller.into()), acls: acls.unwrap(), ..Present::default() };
+            plan(parse("acls: []"), &present, pruned).notes
+        };
+
+        assert_eq!(notes("job", &[PrunedKind::Acls]), [OWN_RIGHTS]);
+        assert!(notes("job", &[]).is_empty() && notes("admin", &[PrunedKind::Acls]).is_empty());
     }
 
     #[test]

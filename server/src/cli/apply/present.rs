@@ -24,12 +24,13 @@ pub struct PresentTopic {
 #[derive(Default)]
 pub struct PresentUser {
     pub is_super_user: bool,
-    pub is_caller: bool,
     pub has_other_password: bool,
 }
 
 #[derive(Default)]
 pub struct Present {
+    /// The user that applies the file, if it logs in with a password.
+    pub caller: Option<String>,
     /// The live brokers that take replicas.
     pub brokers: usize,
     /// Without the secret ones.
@@ -85,15 +86,9 @@ async fn users(
     target: &Target,
     wanted: &BTreeMap<String, Option<String>>,
 ) -> Result<BTreeMap<String, PresentUser>, String> {
-    let caller = target.cluster.http.user_and_password().map(|(user, _)| user);
-
     let mut all = BTreeMap::new();
     for user in target.access.ask(&Request::Users).await?.users {
-        let mut present = PresentUser {
-            is_super_user: user.is_super_user,
-            is_caller: caller == Some(&user.name),
-            has_other_password: false,
-        };
+        let mut present = PresentUser { is_super_user: user.is_super_user, has_other_password: false };
         if let Some(Some(password)) = wanted.get(&user.name) {
             let asked = Request::ComparePassword { name: user.name.clone(), password: password.clone() };
             present.has_other_password = !target.access.ask(&asked).await?.is_same_password;
@@ -119,6 +114,7 @@ pub async fn read(target: &Target, wanted: &Wanted) -> Result<Present, String> {
     let kafka = &target.cluster.kafka;
     let http = &target.cluster.http;
     let mut present = Present {
+        caller: http.user_and_password().map(|(user, _)| user.to_string()),
         brokers: target.cluster.about.serving.len(),
         topics: topics(kafka, wanted).await?,
         ..Present::default()
@@ -132,8 +128,8 @@ pub async fn read(target: &Target, wanted: &Wanted) -> Result<Present, String> {
         present.users = users(target, wanted).await.map_err(|why| format!("users: {why}"))?;
     }
     if wanted.acls.is_some() {
-        let found = target.access.ask(&Request::Acls).await.map_err(|why| format!("acls: {why}"))?;
-        present.acls.extend(found.told().acls);
+        let found = target.ask(&Request::Acls).await.map_err(|why| format!("acls: {why}"))?;
+        present.acls.extend(found.acls);
     }
     if wanted.quotas.is_some() {
         let found = kafka.quotas().await.map_err(|why| format!("quotas: {why}"))?;

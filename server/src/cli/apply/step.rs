@@ -1,6 +1,6 @@
 //! One change that `lipno apply` makes: how it is shown, checked and taken. No text has a password.
 
-use crate::admin::Request;
+use crate::admin::{Reply, Request};
 use crate::cli::access::AccessRoute;
 use crate::cli::connect::Connected;
 use crate::cli::{import, mirror, topic};
@@ -12,12 +12,24 @@ use metadata::{Acl, Kind, MirrorSettings};
 use reqwest::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
 /// The cluster that a file is applied to.
 pub struct Target {
     pub cluster: Connected,
     pub access: AccessRoute,
+    pub shown_notes: RefCell<BTreeSet<String>>,
+}
+
+impl Target {
+    /// Asks about users or ACLs, and prints the notes that are new, because a broker repeats them in each reply.
+    pub async fn ask(&self, request: &Request) -> Result<Reply, String> {
+        let mut reply = self.access.ask(request).await?;
+        reply.notes.retain(|note| self.shown_notes.borrow_mut().insert(note.clone()));
+        Ok(reply.told())
+    }
 }
 
 /// Of a config or a quota. `None` is the default.
@@ -283,9 +295,9 @@ impl Step {
     }
 
     async fn take(&self, target: &Target) -> Result<(), String> {
-        let Target { cluster, access } = target;
+        let cluster = &target.cluster;
         let Connected { kafka, http, .. } = cluster;
-        let ask = async |request| access.ask(&request).await.map(|reply| drop(reply.told()));
+        let ask = async |request| target.ask(&request).await.map(drop);
         let alter_import = async |method, name: &str, body: Option<Value>| {
             import::call(http, method, &format!("/{}", escaped(name)), body.as_ref()).await.map(drop)
         };
@@ -337,5 +349,5 @@ pub async fn take_together(steps: &[Step], target: &Target) -> Result<(), String
             other => other.take(target).await?,
         }
     }
-    target.access.ask(&Request::AlterAcls { add, remove }).await.map(|reply| drop(reply.told()))
+    target.ask(&Request::AlterAcls { add, remove }).await.map(drop)
 }
