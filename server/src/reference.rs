@@ -94,11 +94,11 @@ fn configs() -> String {
     let mut out = String::from(
         "# Configs
 
-How to set them: [Configure](../operate/configure.md). `kafka-configs --describe --all` shows those of a running broker.
+How to set them: [Configure](../operate/configure.md). `lipno broker config --all` shows those of a running broker.
 
 ## Broker
 Besides these, every [topic config](#topics) can be set for the broker, as the default of its topics.
-Those and the ones marked *dynamic* can be changed while the broker runs, with `kafka-configs --entity-type brokers`.
+Those and the ones marked *dynamic* can be changed while the broker runs, with `lipno broker config`.
 `ssl.*`, `sasl.*` and `connections.max.reauth.ms` can be set for [one listener](../operate/security.md#listeners), too.
 
 ",
@@ -112,7 +112,7 @@ Those and the ones marked *dynamic* can be changed while the broker runs, with `
     out.push_str(
         "
 ## Topics
-Set when a topic is created or with `kafka-configs --entity-type topics`. The broker's default for all topics has the same name,
+Set when a topic is created or with `lipno topic config`. The broker's default for all topics has the same name,
 unless it is in this table:
 
 | topic config | broker config |

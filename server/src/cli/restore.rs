@@ -107,7 +107,7 @@ fn origin_lines(report: &Report) -> Vec<String> {
         } else {
             "A restore replaces it; --drill leaves it alone"
         };
-        lines.push(format!("the old cluster seems alive, because its last save is recent and not that of a clean stop. {effect}"));
+        lines.push(format!("the old cluster seems alive, because its last save is recent, and a broker still took records then. {effect}"));
     }
     if report.newer_saves > 0 {
         lines.push(format!(

@@ -204,7 +204,7 @@ fn refusal(parser: &Parser<'_>) -> Error {
     let error = match next.to_string().to_ascii_lowercase() {
         word if ["update", "delete", "merge"].contains(&word.as_str()) => {
             Error::new(code::READ_ONLY, format!("cannot execute {}, because rows that are written are read-only", word.to_uppercase()))
-                .with_hint("Create the table anew, or only INSERT. In dbt, use materialized='table' or incremental_strategy='append'.")
+                .with_hint("Create the table anew, or only INSERT. In dbt, use materialized='table' or incremental_strategy='append'. `lipno erase` takes a person's records out of a topic.")
         }
         word if WRITING.contains(&word.as_str()) => {
             Error::new(code::READ_ONLY, format!("cannot execute {} {}", word.to_uppercase(), parser.peek_nth_token(1)))

@@ -34,7 +34,7 @@ pub enum Obstacle {
     Refused(Refusal),
     #[error(
         "topic {topic} has {replicas} replicas, but only {brokers} brokers would remain: add a broker first, or give that topic \
-         and others like it fewer replicas with kafka-reassign-partitions"
+         and others like it fewer replicas with lipno topic replicas"
     )]
     TooFew { topic: String, replicas: usize, brokers: usize },
     #[error(
