@@ -42,6 +42,9 @@
 {{- with regexFind ":-?[0-9]{16,}[,}]" (toJson (list $v.configs $v.apply.file)) -}}
 {{- fail (printf "Helm rounds a number as large as %s: put it in quotes" (trimAll ":,}" .)) -}}
 {{- end -}}
+{{- with regexFind `(lake\.mode|cluster\.rebalance)":false` (toJson (list $v.configs $v.apply.file)) -}}
+{{- fail (printf `Helm turns a bare off into false: write %s: "off"` (trimSuffix `":false` .)) -}}
+{{- end -}}
 
 {{- /* Changes of a release that runs. The lookups only refuse, and never change what is rendered. */ -}}
 {{- $name := include "lipno.name" . -}}

@@ -158,6 +158,11 @@ def test_values(context: Context) -> None:
         ({"replica": 3}, "replica"),
         ({"replicas": None}, "replicas"),
         ({"configs": {"log.flush.interval.messages": 2**63 - 1}}, "put it in quotes"),
+        ({"configs": {"cluster.rebalance": False}}, 'cluster.rebalance: "off"'),
+        (
+            {"cluster": {"secret": "s"}, "apply": {"file": {"topics": {"t": {"configs": {"lake.mode": False}}}}}},
+            'lake.mode: "off"',
+        ),
         ({"restore": {"confirm": True}}, "needs restore.enabled"),
         ({"lake": {"url": "/lake"}}, "url"),
         ({"login": {"users": ["ann"]}}, "needs login.secret"),
