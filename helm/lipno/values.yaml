@@ -106,6 +106,7 @@ podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
 # OpenShift picks the ids itself: there, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
