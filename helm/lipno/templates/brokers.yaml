@@ -49,15 +49,16 @@ spec:
       {{- include "lipno.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
       terminationGracePeriodSeconds: 60
-      affinity: {{ toJson .Values.affinity }}
+      {{- /* Not a second constraint below: the scheduler ignores them all on a node that lacks the label of one. */}}
+      {{- $host := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "lipno.selector" $brokers | fromYaml)) }}
+      {{- $apart := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $host)) }}
+      affinity: {{ merge (deepCopy .Values.affinity) (dict "podAntiAffinity" $apart) | toJson }}
       topologySpreadConstraints:
-        {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
         - maxSkew: 1
-          topologyKey: {{ . }}
+          topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {{- include "lipno.selector" $brokers | nindent 14 }}
-        {{- end }}
       containers:
         - name: lipno
           {{- include "lipno.brokerContainer" . | nindent 10 }}

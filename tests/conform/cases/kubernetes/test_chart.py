@@ -176,6 +176,40 @@ def test_values(context: Context) -> None:
         assert refused.returncode == 1 and cure in refused.stderr, (values, refused.stderr)
 
 
+def add_node(api: ControlPlane, name: str, cores: int) -> None:
+    room = {"cpu": str(cores), "memory": f"{cores * 4}Gi", "pods": "110"}
+    node = {"metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}}, "status": {"allocatable": room}}
+    assert api.request("POST", "/api/v1/nodes", node).ok
+    api.kubectl("taint", "node", name, "node.kubernetes.io/not-ready-")
+
+
+@pytest.mark.case("kubernetes: the scheduler gives each broker a node, also without zones")
+@pytest.mark.needs("helm", hosts.NEEDS)
+@pytest.mark.full
+def test_placement(context: Context) -> None:
+    values = {"replicas": 3, "lake": {"url": "s3://bucket"}, "cluster": {"secret": "lipno-cluster"}}
+    (brokers,) = (found for found in yaml.safe_load_all(render(context, values).stdout) if found["kind"] == "StatefulSet")
+    # Nothing here makes volumes, and a pod without its own is not placed.
+    del brokers["spec"]["volumeClaimTemplates"]
+    pod = brokers["spec"]["template"]["spec"]
+    pod["volumes"].append({"name": "data", "emptyDir": {}})
+    pod["serviceAccountName"] = "default"
+
+    hosts.enter()
+    hosts.ip("link set lo up\n")
+    with ControlPlane(Path(context.values["helm"]).parent, context.work / "control") as api:
+        for name, cores in {"large": 64, "small": 2, "tiny": 1}.items():
+            add_node(api, name, cores)
+        api.start("kube-scheduler", f"--kubeconfig={api.config}", "--secure-port=0", "--leader-elect=false")
+        api.kubectl("create", "--filename=-", stdin=json.dumps(brokers))
+
+        def nodes() -> list[str]:
+            return sorted(filter(None, (pod["spec"].get("nodeName") for pod in api.all("pods"))))
+
+        wait_for("three placed pods", lambda: len(nodes()) == 3, 120)
+        assert nodes() == ["large", "small", "tiny"]
+
+
 @pytest.mark.case("kubernetes: one broker by default, through an upgrade and a larger volume")
 @pytest.mark.needs("helm", hosts.NEEDS)
 @pytest.mark.limit(400)
