@@ -21,7 +21,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tree::Tree;
-pub use trial::check_trial_needs;
+pub use trial::{check_trial_needs, try_cargo_install};
 
 const USAGE: &str = "usage: cargo xtask dist [--binary FILE] [--version VERSION] [--try]
   without options: builds the binary with the profile `dist` and writes the packages to target/packages

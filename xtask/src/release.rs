@@ -34,15 +34,16 @@ pub fn steps(gate: &Gate) {
     // The packages need both builds, which together take more than an hour on two cores.
     gate.step("release: optimised broker", &[], |_| dist::build_broker());
     gate.step("release: optimised SQL", &[], |_| sql::release().map(drop));
-    gate.step("release: packages", &[], |_| packages());
+    gate.step("release: packages", &[], |_| trial("packages", || dist::run(&["--try".into()])));
+    gate.step("release: cargo install", &["git"], |_| trial("cargo install", dist::try_cargo_install));
 }
 
-fn packages() -> Result<(), String> {
+fn trial(name: &str, run: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     if let Err(why) = dist::check_trial_needs() {
-        skips::note(&format!("release: packages: {why}"));
+        skips::note(&format!("release: {name}: {why}"));
         return Ok(());
     }
-    dist::run(&["--try".into()])
+    run()
 }
 
 fn ignored_tests(selection: &[&str]) -> Command {

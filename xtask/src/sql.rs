@@ -8,10 +8,10 @@ use serde_json::Value;
 use std::path::PathBuf;
 use std::process::Command;
 
-const PROGRAM: &str = "lipno-sql";
+pub const PROGRAM: &str = "lipno-sql";
 pub const MANIFEST: &str = "sql/Cargo.toml";
 
-fn target() -> PathBuf {
+pub fn target() -> PathBuf {
     process::target().join("sql")
 }
 

@@ -1,6 +1,6 @@
-"""Follows the tutorial with the programs of the wheel, the tarball and the Debian package, outside of the checkout.
+"""Follows the tutorial outside of the checkout, with each of a wheel, a tarball, a Debian package or a root of `cargo install`.
 
-`cargo xtask dist --try` starts this with mounts, processes and a network of its own.
+`xtask/src/dist/trial.rs` starts this with mounts, processes and a network of its own.
 """
 
 import contextlib
@@ -37,6 +37,13 @@ def of_deb(deb: Path) -> Path:
     return HOME / "deb/usr/bin"
 
 
+def of_cargo(root: Path) -> Path:
+    return root / "bin"
+
+
+INSTALLERS = {".whl": of_wheel, ".gz": of_tarball, ".deb": of_deb, "": of_cargo}
+
+
 @contextlib.contextmanager
 def broker(programs: Path, folder: Path) -> Iterator[Shell]:
     """Yields the reader's second terminal once SQL answers."""
@@ -58,7 +65,8 @@ def main() -> None:
     run("ip", "link", "set", "lo", "up")
     run("mount", "-t", "tmpfs", "tmpfs", HOME)
 
-    for install, package in zip([of_wheel, of_tarball, of_deb], packages, strict=True):
+    for package in packages:
+        install = INSTALLERS[package.suffix]
         began = time.monotonic()
         with broker(install(package), HOME / install.__name__) as shell:
             seconds = time.monotonic() - began

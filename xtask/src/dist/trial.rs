@@ -1,10 +1,10 @@
-//! `xtask dist --try`: installs and runs the packages as their users would.
+//! Installs and runs the packages, and what `cargo install` builds, as their users would.
 //!
 //! Each trial has its own mounts, processes and network, all of which end with it. So nothing is installed on this machine, and
 //! no other program shares the ports.
 
-use crate::conform;
-use crate::process::{check, has, root};
+use crate::process::{check, has, output, root, target};
+use crate::{conform, sql};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -39,6 +39,25 @@ pub fn run(written: &[PathBuf], later: &Path) -> Result<(), String> {
             .arg(image)
             .args(["examples/compose/compose.yaml", "examples/kubernetes/lipno.yaml"]),
     )
+}
+
+/// Installs both programs of the last commit from a git URL, and follows the tutorial with them.
+pub fn try_cargo_install() -> Result<(), String> {
+    let installed = target().join("installed");
+    let url = format!("file://{}", root().display());
+    let commit = output("git", &["rev-parse", "HEAD"])?;
+
+    // The dependencies that the checkout has built are used again.
+    for (package, built_in) in [("lipno", target()), (sql::PROGRAM, sql::target())] {
+        let mut cargo = Command::new("cargo");
+        cargo.args(["install", "--locked", "--git", &url, "--rev", commit.trim(), package]);
+        cargo.arg("--root").arg(&installed).arg("--target-dir").arg(built_in);
+        // Users have none of the checkout's settings for cargo.
+        check(cargo.current_dir("/"))?;
+    }
+
+    let python = conform::python(&root().join("tests/conform"))?;
+    check(apart(python).arg(root().join("xtask/dist/try/programs.py")).arg(installed))
 }
 
 /// A command that sees this machine's files, and changes nothing outside of what it mounts itself.
