@@ -338,14 +338,25 @@ async fn move_all(reader: &SaveReader, takeover: u64, moves: &[ObjectMove]) -> R
     // After the caller's listing, which may have found the files of a cluster that took over later.
     let mut evidence = reader.evidence(takeover).await?;
 
+    let mut large = Vec::new();
     for some in moves.chunks(REQUESTS_AT_ONCE) {
         if !evidence.is_recent() {
             evidence = reader.evidence(takeover).await?;
         }
-        at_once(some.iter().map(async |ObjectMove { from, to }| {
-            store.unless_denied(store.rename(&evidence, from, to).await)
+        let are_done = at_once(some.iter().map(async |ObjectMove { from, to }| {
+            let moved = store.rename_if_small(&evidence, from, to).await;
+            moved.or_else(|why| store.unless_denied(Err(why)).map(|()| true))
         }))
         .await?;
+        large.extend(some.iter().zip(are_done).filter_map(|(object, is_done)| (!is_done).then_some(object)));
+    }
+
+    // Each of these is whole in memory.
+    for ObjectMove { from, to } in large {
+        if !evidence.is_recent() {
+            evidence = reader.evidence(takeover).await?;
+        }
+        store.unless_denied(store.rename(&evidence, from, to).await)?;
     }
     Ok(())
 }

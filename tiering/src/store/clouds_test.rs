@@ -58,20 +58,15 @@ async fn a_move_in_azure_asks_for_no_copy_and_keeps_its_source_until_the_put_is_
 }
 
 #[tokio::test]
-async fn large_objects_move_one_at_a_time() {
+async fn a_large_object_is_left_out_of_moves_that_run_at_once() {
     let mock = MockS3::start();
     let store = in_azure(&mock, with_key(), &[]).unwrap();
-    let evidence = RemovalEvidence::attest(&store);
-    let large = vec![0; (8 << 20) + 1];
-    mock.put("/lakes/lake/a", &large);
-    mock.put("/lakes/lake/b", &large);
+    mock.put("/lakes/lake/a", &vec![0; (8 << 20) + 1]);
 
-    // The mock has no delete of Azure, so the moves end at their puts.
-    mock.fail_next("PUT", 400, "InvalidInput", 2);
-    let moves = tokio::join!(store.rename(&evidence, "a", "c"), store.rename(&evidence, "b", "d"));
+    let is_moved = store.rename_if_small(&RemovalEvidence::attest(&store), "a", "b").await.unwrap();
 
-    assert!(moves.0.is_err() && moves.1.is_err());
-    assert!(methods(&mock).join(" ").ends_with("PUT GET PUT"), "{:?}", methods(&mock));
+    assert!(!is_moved);
+    assert_eq!(methods(&mock), ["GET"]);
 }
 
 #[tokio::test]

@@ -162,8 +162,6 @@ pub struct Store {
     is_read_only: bool,
     /// The root that the tables name, if a drill (a trial restore, which only reads) runs on a copy of a lake.
     original_root: std::sync::OnceLock<String>,
-    /// Held while `rename` has a large object in memory.
-    large_move: tokio::sync::Mutex<()>,
 }
 
 /// Tries of the probe while the store is busy, and the pause between them.
@@ -260,12 +258,7 @@ impl Store {
     }
 
     fn new(backend: Backend) -> Store {
-        Store {
-            backend,
-            is_read_only: false,
-            original_root: Default::default(),
-            large_move: Default::default(),
-        }
+        Store { backend, is_read_only: false, original_root: Default::default() }
     }
 
     /// Checks that the store refuses to overwrite an object. A folder always does.

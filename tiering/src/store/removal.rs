@@ -9,7 +9,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const MOVED_BYTES_MAX: u64 = 2 << 30;
-/// Larger objects pass through memory one at a time, however many moves a caller begins.
 const SMALL_MOVE_BYTES_MAX: u64 = 8 << 20;
 /// Evidence is refused at this age. Long work renews it at `RENEWED_AFTER`, so that a slow request does not fail the next.
 const VALID_FOR: Duration = Duration::from_secs(300);
@@ -92,6 +91,29 @@ impl Store {
 
     /// Gives an object another name, and replaces one that has it. In a bucket that is a copy and a delete. It is not synced.
     pub async fn rename(&self, evidence: &RemovalEvidence, from: &str, to: &str) -> Result<(), LakeError> {
+        Ok(self.rename_within(evidence, from, to, MOVED_BYTES_MAX).await?)
+    }
+
+    /// Like `rename`, for many moves at once. Returns false, and changes nothing, if the move would take much memory.
+    pub async fn rename_if_small(
+        &self,
+        evidence: &RemovalEvidence,
+        from: &str,
+        to: &str,
+    ) -> Result<bool, LakeError> {
+        match self.rename_within(evidence, from, to, SMALL_MOVE_BYTES_MAX).await {
+            Err(StoreError::TooLarge { .. }) => Ok(false),
+            moved => Ok(moved.map(|()| true)?),
+        }
+    }
+
+    async fn rename_within(
+        &self,
+        evidence: &RemovalEvidence,
+        from: &str,
+        to: &str,
+        memory_max: u64,
+    ) -> Result<(), StoreError> {
         self.check_evidence(evidence)?;
 
         // Azure may answer before its copy is done, and the client would then delete the only whole object. For Google, the
@@ -101,24 +123,13 @@ impl Store {
             match self.objects().await?.rename(&parse(from)?, &parse(to)?).await {
                 // A bucket that requires conditional writes takes no copy.
                 Err(Error::PermissionDenied { .. }) => {}
-                renamed => return Ok(renamed.map_err(StoreError::from)?),
+                renamed => return Ok(renamed?),
             }
         }
 
-        match self.copy_through_memory(from, to, SMALL_MOVE_BYTES_MAX).await {
-            Err(StoreError::TooLarge { .. }) => {
-                let _turn = self.large_move.lock().await;
-                self.check_evidence(evidence)?;
-                self.copy_through_memory(from, to, MOVED_BYTES_MAX).await?;
-            }
-            copied => copied?,
-        }
-        Ok(self.delete(evidence, from).await?)
-    }
-
-    async fn copy_through_memory(&self, from: &str, to: &str, bytes_max: u64) -> Result<(), StoreError> {
         let missing = || Error::NotFound { path: from.into(), source: "it cannot be moved".into() };
-        let bytes = self.get(from, bytes_max).await?.ok_or_else(missing)?;
-        self.put_over(to, bytes).await
+        let bytes = self.get(from, memory_max).await?.ok_or_else(missing)?;
+        self.put_over(to, bytes).await?;
+        self.delete(evidence, from).await
     }
 }

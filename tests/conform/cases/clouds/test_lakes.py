@@ -7,6 +7,7 @@ from urllib.parse import parse_qs
 import pytest
 
 from cases.commands.program import Lipno
+from cases.recovery.saving import rehearse
 from cases.sql.standalone import alone
 from cases.support import clouds, engines, marks, s3
 from cases.support.broker import Broker, wait_for
@@ -17,7 +18,7 @@ from cases.support.front import Answer, Front, Request, as_json
 from cases.support.published import numbers
 from cases.support.schemas import expect
 from cases.support.sql import connect, port_of, rows, sql_broker
-from cases.support.topics import create, delete, send, wait_for_lake
+from cases.support.topics import alter, create, delete, send, wait_for_lake
 
 SUM = "SELECT count(*), sum(n)::bigint FROM {}"
 
@@ -57,6 +58,30 @@ def test_chain(context: Context, cloud: CloudStore) -> None:
         wait_released(broker, "t", 1)
         expect(values(broker, "t"), numbers(0, 1, 2, 3, 4))
         assert broker.lake_command("verify", "t")["ok"]
+
+
+@pytest.mark.case("clouds: a restore in {on} sets a large file aside")
+@pytest.mark.full
+@pytest.mark.limit(200)
+@pytest.mark.parametrize("on", clouds.variants())
+def test_large_move(context: Context, cloud: CloudStore) -> None:
+    with Broker(context.binary, context.work / "broker", [*QUICK, *cloud.settings("lake")]) as broker:
+        fill(broker, 1)
+        save = rehearse(broker)["save"]
+        alter(broker.bootstrap, "t", max_message_bytes="20000000")
+        send(broker.bootstrap, "t", [os.urandom(9 << 20)], **{"message.max.bytes": 20_000_000})
+        wait_released(broker, "t", 2)
+        broker.kill()
+
+        def large_files() -> dict[str, bytes]:
+            files = {name: cloud.read(name) or b"" for name in cloud.names()}
+            return {name: data for name, data in files.items() if len(data) > 8 << 20}
+
+        before = large_files()
+        restore(broker, "--save", str(save))
+
+        assert before
+        assert large_files() == {name.replace("lake/", "lake/lost+found/", 1): data for name, data in before.items()}
 
 
 @pytest.mark.case("clouds: a store like {on} that ignores conditions is refused at the start")
