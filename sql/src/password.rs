@@ -2,10 +2,11 @@
 
 use crate::cli;
 use crate::error::Result;
+use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 
 pub struct Password {
-    first: String,
+    in_use: Mutex<String>,
     /// Where a newer one may appear, as when a Secret of Kubernetes changes. `None` for a pipe, which can be read only once.
     file: Option<PathBuf>,
 }
@@ -18,18 +19,26 @@ fn read(file: &Path) -> Result<String> {
 impl Password {
     pub fn of_file(file: &Path) -> Result<Password> {
         let is_lasting = file != Path::new("-") && file.is_file();
-        Ok(Password { first: read(file)?, file: is_lasting.then(|| file.into()) })
+        Ok(Password { in_use: read(file)?.into(), file: is_lasting.then(|| file.into()) })
     }
 
-    /// What the file has now. One that was deleted after the start leaves the first password in force.
-    pub fn current(&self) -> String {
-        let newest = self.file.as_deref().and_then(|file| read(file).ok());
-        newest.unwrap_or_else(|| self.first.clone())
+    pub fn in_use(&self) -> String {
+        self.in_use.lock().clone()
+    }
+
+    /// What the file has now, if it is still there and differs. The broker may learn it later than the file.
+    pub fn newer(&self) -> Option<String> {
+        read(self.file.as_deref()?).ok().filter(|text| *text != *self.in_use.lock())
+    }
+
+    /// Call it once the broker has accepted `text`.
+    pub fn replace(&self, text: String) {
+        *self.in_use.lock() = text;
     }
 }
 
 impl From<String> for Password {
     fn from(text: String) -> Password {
-        Password { first: text, file: None }
+        Password { in_use: text.into(), file: None }
     }
 }

@@ -201,15 +201,25 @@ impl Broker {
         Err(Error { catalog_reason: catalog_reason.or_else(|| reason_of_older_release(&error)), ..error })
     }
 
+    async fn ask_for_token(&self, login: &Login, password: &str) -> Result<Bytes> {
+        let form =
+            [("grant_type", "client_credentials"), ("client_id", &login.user), ("client_secret", password)];
+        let request = self.http.post(format!("{}/v1/oauth/tokens", self.url)).form(&form);
+        self.exchange(request, login.address).await
+    }
+
     /// Checks the login's password, and keeps the token.
     pub async fn log_in(&self, login: &Login) -> Result<Option<String>> {
         let Proof::Password(password, token) = &login.proof else { return Ok(None) };
 
-        let password = password.current();
-        let form =
-            [("grant_type", "client_credentials"), ("client_id", &login.user), ("client_secret", &password)];
-        let request = self.http.post(format!("{}/v1/oauth/tokens", self.url)).form(&form);
-        let answer = match self.exchange(request, login.address).await {
+        let mut answer = self.ask_for_token(login, &password.in_use()).await;
+        if answer.as_ref().is_err_and(|error| error.code == code::NO_LOGIN)
+            && let Some(newer) = password.newer()
+        {
+            answer = self.ask_for_token(login, &newer).await.inspect(|_| password.replace(newer));
+        }
+
+        let answer = match answer {
             Err(error) if error.code == code::NO_LOGIN => {
                 fail!(WRONG_PASSWORD, "password authentication failed for user \"{}\": {error}", login.user)
             }
