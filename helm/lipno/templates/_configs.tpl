@@ -85,9 +85,9 @@
 
 {{/* The file for `lipno apply`, as JSON: that of the values, with the users of `login`. */}}
 {{- define "lipno.applied" -}}
-{{- $file := deepCopy .Values.apply.file -}}
+{{- $file := deepCopy (.Values.apply.file | default dict) -}}
 {{- if .Values.login.secret -}}
-{{- $names := concat .Values.login.users (include "lipno.superUsers" . | fromJsonArray) -}}
+{{- $names := concat (.Values.login.users | default list) (include "lipno.superUsers" . | fromJsonArray) -}}
 {{- if .Values.podMonitor.enabled -}}
 {{- $names = append $names .Values.podMonitor.user -}}
 {{- $right := dict "allow-principal" (printf "User:%s" .Values.podMonitor.user) "operation" "Describe" "cluster" true -}}

@@ -1,7 +1,7 @@
 {{/* Takes the root and a component. */}}
 {{- define "lipno.podMetadata" -}}
 labels:
-  {{- merge (include "lipno.selector" . | fromYaml) (first .).Values.podLabels | toYaml | nindent 2 }}
+  {{- merge (include "lipno.selector" . | fromYaml) ((first .).Values.podLabels | default dict) | toYaml | nindent 2 }}
 annotations:
   {{- with (first .).Values.podAnnotations }}
   {{- toYaml . | nindent 2 }}

@@ -51,8 +51,11 @@ spec:
       terminationGracePeriodSeconds: 60
       {{- /* Not a second constraint below: the scheduler ignores them all on a node that lacks the label of one. */}}
       {{- $host := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "lipno.selector" $brokers | fromYaml)) }}
-      {{- $apart := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $host)) }}
-      affinity: {{ merge (deepCopy .Values.affinity) (dict "podAntiAffinity" $apart) | toJson }}
+      {{- $affinity := deepCopy (.Values.affinity | default dict) }}
+      {{- $apart := $affinity.podAntiAffinity | default dict }}
+      {{- $preferred := "preferredDuringSchedulingIgnoredDuringExecution" }}
+      {{- $_ := set $apart $preferred (append (get $apart $preferred | default list) (dict "weight" 100 "podAffinityTerm" $host)) }}
+      affinity: {{ set $affinity "podAntiAffinity" $apart | toJson }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone

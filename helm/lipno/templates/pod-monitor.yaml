@@ -16,7 +16,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}
-  labels: {{ merge (include "lipno.labels" $brokers | fromYaml) .Values.podMonitor.labels | toJson }}
+  labels: {{ merge (include "lipno.labels" $brokers | fromYaml) (.Values.podMonitor.labels | default dict) | toJson }}
 spec:
   # The example's alerts look for the job "lipno".
   jobLabel: app.kubernetes.io/name

@@ -1,6 +1,6 @@
 {{- if .Values.restore.enabled -}}
 {{- $name := include "lipno.name" . -}}
-{{- $args := concat (list "restore") (ternary (list "--yes") list .Values.restore.confirm) .Values.restore.flags -}}
+{{- $args := concat (list "restore") (ternary (list "--yes") list .Values.restore.confirm) (.Values.restore.flags | default list) -}}
 # The first broker's claim, which the StatefulSet takes over. It must outlast the upgrade that ends the restore.
 apiVersion: v1
 kind: PersistentVolumeClaim

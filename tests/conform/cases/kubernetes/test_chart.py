@@ -176,6 +176,23 @@ def test_values(context: Context) -> None:
         assert refused.returncode == 1 and cure in refused.stderr, (values, refused.stderr)
 
 
+@pytest.mark.case("kubernetes: a list or map of the values that is left bare counts as empty")
+@pytest.mark.needs("helm")
+def test_bare_values(context: Context) -> None:
+    def emptied(values: dict[str, Any]) -> dict[str, Any]:
+        bare = {key: None for key, value in values.items() if value in ({}, [])}
+        return bare | {key: emptied(value) for key, value in values.items() if value and isinstance(value, dict)}
+
+    values: dict[str, Any] = values_of_manual() | {"enabled": True}
+    for key, bare in emptied(yaml.safe_load((CHART / "values.yaml").read_text())).items():
+        values[key] = None if bare is None else values.get(key, {}) | bare
+
+    for is_restoring in (False, True):
+        values["restore"]["enabled"] = is_restoring
+        rendered = render(context, values)
+        assert rendered.returncode == 0, rendered.stderr
+
+
 def add_node(api: ControlPlane, name: str, cores: int) -> None:
     room = {"cpu": str(cores), "memory": f"{cores * 4}Gi", "pods": "110"}
     node = {"metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}}, "status": {"allocatable": room}}
@@ -188,6 +205,9 @@ def add_node(api: ControlPlane, name: str, cores: int) -> None:
 @pytest.mark.full
 def test_placement(context: Context) -> None:
     values = {"replicas": 3, "lake": {"url": "s3://bucket"}, "cluster": {"secret": "lipno-cluster"}}
+    other = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "postgres"}}}
+    own_terms = {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "podAffinityTerm": other}]}
+    values["affinity"] = {"podAntiAffinity": own_terms}
     (brokers,) = (found for found in yaml.safe_load_all(render(context, values).stdout) if found["kind"] == "StatefulSet")
     # Nothing here makes volumes, and a pod without its own is not placed.
     del brokers["spec"]["volumeClaimTemplates"]
