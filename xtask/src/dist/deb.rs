@@ -35,6 +35,11 @@ pub fn make(r: &Release) -> Result<(String, Vec<u8>), String> {
     Ok((format!("lipno_{}_{}.deb", r.version, r.architecture), ar(&parts, r.seconds)))
 }
 
+/// Only with a tilde does dpkg sort a release candidate before its release.
+fn version(release: &Release) -> String {
+    release.version.replace('-', "~")
+}
+
 fn fields(r: &Release, bytes: usize) -> String {
     format!(
         "Package: lipno
@@ -48,10 +53,10 @@ Section: database
 Priority: optional
 Description: Kafka broker whose topics are Iceberg tables
  Standard Kafka clients produce and consume unmodified. Closed ranges of a topic
- become Parquet files of an Iceberg table, in a folder or S3, that DuckDB, Spark
- and Trino read through the broker's own catalog.
+ become Parquet files of an Iceberg table, in a folder or bucket, that DuckDB,
+ Spark and Trino read through the broker's own catalog.
 ",
-        r.version,
+        version(r),
         r.architecture,
         bytes.div_ceil(1024),
         r.binary.glibc,
@@ -63,7 +68,7 @@ fn changes(r: &Release) -> Result<String, String> {
     let when = super::piped("date", &["--utc", "--rfc-email", &format!("--date=@{}", r.seconds)], &[])?;
     Ok(format!(
         "lipno ({}) unstable; urgency=medium\n\n  * Commit {}.\n\n -- {MAINTAINER}  {}",
-        r.version,
+        version(r),
         r.revision,
         String::from_utf8_lossy(&when)
     ))
@@ -96,6 +101,14 @@ mod tests {
         let shown = piped("ar", &["p", &file.to_string_lossy()], &[]);
         std::fs::remove_file(&file).unwrap();
         assert_eq!(shown.unwrap(), b"abcdefg");
+    }
+
+    #[test]
+    fn a_candidate_sorts_before_its_release() {
+        assert!(
+            fields(&Release { version: "1.2.3-rc1".into(), ..release() }, 1)
+                .contains("\nVersion: 1.2.3~rc1\n")
+        );
     }
 
     #[test]

@@ -4,10 +4,20 @@ use super::Release;
 use super::tree::Tree;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 
+/// Python spells 1.0.0-rc1 without the hyphen, which parts the fields of the file's name.
+fn python_version(version: &str) -> Result<String, String> {
+    let Some((release, suffix)) = version.split_once('-') else { return Ok(version.into()) };
+    let number = ["a", "b", "rc"].iter().find_map(|kind| suffix.strip_prefix(kind));
+
+    match number.map(str::parse::<u32>) {
+        Some(Ok(_)) => Ok(format!("{release}{suffix}")),
+        _ => Err(format!("a wheel cannot have the version {version}: end it in -a1, -b1 or -rc1")),
+    }
+}
+
 /// Returns the file's name and content.
 pub fn make(release: &Release) -> Result<(String, Vec<u8>), String> {
-    // Python spells 1.0.0-rc1 without the hyphen, which parts the fields of the file's name.
-    let version = release.version.replace('-', "");
+    let version = python_version(&release.version)?;
     let glibc = release.binary.glibc.replace('.', "_");
     let tag = format!("py3-none-manylinux_{glibc}_{}", std::env::consts::ARCH);
     let scripts = format!("lipno-{version}.data/scripts");
@@ -41,6 +51,15 @@ fn record(tree: &Tree) -> Result<String, String> {
 mod tests {
     use super::*;
     use crate::dist::tests::release;
+
+    #[test]
+    fn a_suffix_that_python_would_misread_is_refused() {
+        assert!(
+            ["1.2.3-1", "1.2.3-rc.1", "1.2.3-beta1"]
+                .into_iter()
+                .all(|version| python_version(version).is_err())
+        );
+    }
 
     #[test]
     fn the_same_release_gives_the_same_wheel() {
