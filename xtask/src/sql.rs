@@ -8,10 +8,10 @@ use serde_json::Value;
 use std::path::PathBuf;
 use std::process::Command;
 
-pub const PROGRAM: &str = "lipno-sql";
+const PROGRAM: &str = "lipno-sql";
 pub const MANIFEST: &str = "sql/Cargo.toml";
 
-pub fn target() -> PathBuf {
+fn target() -> PathBuf {
     process::target().join("sql")
 }
 

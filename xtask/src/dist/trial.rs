@@ -3,8 +3,8 @@
 //! Each trial has its own mounts, processes and network, all of which end with it. So nothing is installed on this machine, and
 //! no other program shares the ports.
 
+use crate::conform;
 use crate::process::{check, has, output, root, target};
-use crate::{conform, sql};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -47,11 +47,12 @@ pub fn try_cargo_install() -> Result<(), String> {
     let url = format!("file://{}", root().display());
     let commit = output("git", &["rev-parse", "HEAD"])?;
 
-    // The dependencies that the checkout has built are used again.
-    for (package, built_in) in [("lipno", target()), (sql::PROGRAM, sql::target())] {
+    // Not the checkout's folder, where cargo would later take these crates for those of the working tree.
+    let built_in = target().join("installing");
+    for package in ["lipno", "lipno-sql"] {
         let mut cargo = Command::new("cargo");
         cargo.args(["install", "--locked", "--git", &url, "--rev", commit.trim(), package]);
-        cargo.arg("--root").arg(&installed).arg("--target-dir").arg(built_in);
+        cargo.arg("--root").arg(&installed).arg("--target-dir").arg(&built_in);
         // Users have none of the checkout's settings for cargo.
         check(cargo.current_dir("/"))?;
     }
