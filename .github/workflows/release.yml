@@ -11,6 +11,7 @@ permissions:
 jobs:
   packages:
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
@@ -21,12 +22,12 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - name: Compare the tag with the version
+        run: grep --line-regexp --fixed-strings "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Build
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           cargo xtask dist
-      - name: Compare the tag with the program's version
-        run: test "v$(target/packages/lipno --version | cut -d ' ' -f 2)" = "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}
