@@ -53,6 +53,12 @@ impl Sighting {
         self.first_row = self.first_row.or(row);
         self.last_row = self.last_row.or(row);
     }
+
+    /// Of two shapes that were last sent at the same moment, the one that came later has replaced the other.
+    fn is_older_than(&self, other: &Sighting) -> bool {
+        let is_tied = self.last.sent_us == other.last.sent_us && self.last.is_in_doubt_with(&other.last);
+        if is_tied { self.first.is_surely_before(&other.first) } else { self.last.is_before(&other.last) }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -165,8 +171,7 @@ pub(super) struct SourceHistory {
 }
 
 fn latest<T>(all: &[T], seen: impl Fn(&T) -> &Sighting) -> Option<&T> {
-    all.iter()
-        .reduce(|latest, next| if seen(latest).last.is_before(&seen(next).last) { next } else { latest })
+    all.iter().reduce(|latest, next| if seen(latest).is_older_than(seen(next)) { next } else { latest })
 }
 
 impl KeyRules {
@@ -295,8 +300,10 @@ impl SourceTable {
         let mut all = Vec::from_iter(self.rows.iter().map(|seen| (seen, names(seen))));
         all.sort_by_key(|(seen, _)| seen.first.sent_us);
 
+        // A connector that catches up sends the last change before `ADD COLUMN` and the first after it in one millisecond. That must
+        // not look like a drop.
         for (earlier, had) in &all {
-            for (later, has) in all.iter().filter(|(later, _)| earlier.first.is_before(&later.last)) {
+            for (later, has) in all.iter().filter(|(later, _)| earlier.first.is_surely_before(&later.last)) {
                 for name in had.difference(has) {
                     if dropped.get(*name).map_or(dropped.len() < DROPPED_MAX, |at| at.is_before(&later.last))
                     {

@@ -159,6 +159,10 @@ impl Stamp {
         self.sent_us.abs_diff(other.sent_us) <= error_us.cast_unsigned()
     }
 
+    pub fn is_surely_before(&self, other: &Stamp) -> bool {
+        self.is_before(other) && !self.is_in_doubt_with(other)
+    }
+
     /// Appends all but what a state table has columns for: partition, offset, time and a log sequence number.
     pub fn pack_rest(&self, out: &mut Vec<u8>) {
         let kinds = self.log.kind as u8 | (self.clock as u8) << 3;

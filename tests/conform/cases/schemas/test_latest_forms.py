@@ -2,6 +2,7 @@
 
 import json
 import os
+import time
 from typing import Any
 
 import pyarrow.parquet as pq
@@ -224,3 +225,29 @@ def test_harmed(context: Context) -> None:
         alter(b.bootstrap, "dms", lake_latest_envelope="dms")
         wait_for("the source's columns", lambda: "id" in types(b, "dms_latest"))
         expect(state(b, "dms", "id"), [(2,), (3,)])
+
+
+@pytest.mark.case("latest: a column that is added within a millisecond of an older change is not taken for dropped")
+def test_added_at_once(context: Context) -> None:
+    def flattened(name: str, payload: dict[str, int]) -> bytes:
+        fields = [{"field": field, "type": "int32", "optional": True} for field in payload]
+        return json.dumps({"schema": {"type": "struct", "name": f"shop.t.{name}", "fields": fields}, "payload": payload}).encode()
+
+    with one_broker(context, *FAST) as b:
+        create(b.bootstrap, "t", 2, **MERGING)
+        producer = Producer({"bootstrap.servers": b.bootstrap})
+        now_ms = int(time.time() * 1000)
+
+        def send(row: dict[str, int], partition: int, sent_ms: int) -> None:
+            producer.produce("t", flattened("Value", row), flattened("Key", {"id": row["id"]}), partition, timestamp=sent_ms)
+            assert producer.flush(30) == 0
+
+        send({"id": 1}, 0, now_ms - 10)
+        send({"id": 2}, 1, now_ms)
+        send({"id": 3, "added": 7}, 0, now_ms)
+        apply(b, "t")
+        expect(state(b, "t", "id, added"), [(1, None), (2, None), (3, 7)])
+
+        send({"id": 4, "added": 8}, 1, now_ms + 10)
+        apply(b, "t")
+        expect(state(b, "t", "sum(added) OVER ()")[0], (15,))
