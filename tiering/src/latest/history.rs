@@ -54,10 +54,19 @@ impl Sighting {
         self.last_row = self.last_row.or(row);
     }
 
-    /// Of two shapes that were last sent at the same moment, the one that came later has replaced the other.
+    /// Whether the other shape has replaced this one.
     fn is_older_than(&self, other: &Sighting) -> bool {
-        let is_tied = self.last.sent_us == other.last.sent_us && self.last.is_in_doubt_with(&other.last);
-        if is_tied { self.first.is_surely_before(&other.first) } else { self.last.is_before(&other.last) }
+        if !self.last.is_tied_with(&other.last) {
+            return self.last.is_before(&other.last);
+        }
+
+        // The table was altered at that moment: to a shape that is new, or else back to the former one.
+        let is_new = |seen: &Sighting| seen.first.sent_us == seen.last.sent_us;
+        if is_new(self) || is_new(other) {
+            self.first.is_surely_before(&other.first)
+        } else {
+            other.first.is_before(&self.first)
+        }
     }
 }
 
@@ -522,12 +531,14 @@ impl SourceHistory {
     /// A row's JSON with the columns that its table has today; `None` if it has them.
     pub fn as_of_today(&self, row: &StateRow) -> Option<String> {
         let RowRules { dropped, renamed, .. } = &self.table_of(row)?.of_rows;
-        if renamed.is_empty() && !dropped.values().any(|at| row.stamp.is_before(at)) {
+        // A row that is tied with the last change without a column is most likely one of the first after the column came back.
+        let is_older = |at: &Stamp| row.stamp.is_before(at) && !row.stamp.is_tied_with(at);
+        if renamed.is_empty() && !dropped.values().any(is_older) {
             return None;
         }
 
         let Json::Object(mut members) = parse_object(&row.value)? else { return None };
-        members.retain(|(name, _)| !dropped.get(&**name).is_some_and(|at| row.stamp.is_before(at)));
+        members.retain(|(name, _)| !dropped.get(&**name).is_some_and(is_older));
         for (former, today) in renamed {
             if members.iter().all(|(name, _)| name != today)
                 && let Some((name, _)) = members.iter_mut().find(|(name, _)| name == former)

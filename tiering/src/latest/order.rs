@@ -159,6 +159,11 @@ impl Stamp {
         self.sent_us.abs_diff(other.sent_us) <= error_us.cast_unsigned()
     }
 
+    /// Whether both were sent at the same moment, and nothing else tells their order.
+    pub fn is_tied_with(&self, other: &Stamp) -> bool {
+        self.sent_us == other.sent_us && self.is_in_doubt_with(other)
+    }
+
     pub fn is_surely_before(&self, other: &Stamp) -> bool {
         self.is_before(other) && !self.is_in_doubt_with(other)
     }

@@ -251,3 +251,10 @@ def test_added_at_once(context: Context) -> None:
         send({"id": 4, "added": 8}, 1, now_ms + 10)
         apply(b, "t")
         expect(state(b, "t", "sum(added) OVER ()")[0], (15,))
+
+        # It is dropped, and comes back.
+        send({"id": 5}, 1, now_ms + 20)
+        send({"id": 6}, 1, now_ms + 30)
+        send({"id": 7, "added": 9}, 0, now_ms + 30)
+        apply(b, "t")
+        expect([row for row in state(b, "t", "id, added") if row[1]], [(7, 9)])
