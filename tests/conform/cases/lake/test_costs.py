@@ -95,7 +95,8 @@ def expect_all_records(broker: Broker, feed: PartitionFeed) -> None:
 
 def begin_merging_own_files(broker: Broker, planted: str = "") -> PartitionFeed:
     """Makes a cold table of 21 files, in which a partition's own alternate with shared ones. Then merges begin."""
-    create(broker.bootstrap, "t", 16, **COLD)
+    # A sealed segment is committed at once, which would make one more file.
+    create(broker.bootstrap, "t", 16, **COLD | {"segment_ms": "3600000", "local_retention_ms": "3600000"})
     feed = PartitionFeed(broker, "t", 16)
     # The shared files are of a larger size class, and too few for a merge. So only the small files of partition 0 are merged.
     for _ in range(7):
@@ -106,6 +107,8 @@ def begin_merging_own_files(broker: Broker, planted: str = "") -> PartitionFeed:
         wait_for("the commit", lambda: status(broker, "t")["rows"] == feed.rows)
         feed.commit(only=[0])
         feed.commit(only=[0])
+
+    alter(broker.bootstrap, "t", segment_ms="500", **COLD)
     wait_released(broker, "t", feed.rows)
     assert status(broker, "t")["files"] == 21
 
