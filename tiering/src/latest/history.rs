@@ -129,7 +129,7 @@ struct SourceTable {
     name: String,
     of_rows: RowRules,
     of_keys: KeyRules,
-    /// Between runs, only the newest.
+    /// Between runs, the newest, and at most one other whose columns may still exist.
     rows: Vec<Sighting>,
     keys: Vec<KeySighting>,
     added: Option<AddedColumns>,
@@ -299,7 +299,7 @@ impl SourceTable {
         }
     }
 
-    /// Notes the columns that went and came, and keeps only the newest shape.
+    /// Notes the columns that went and came, and forgets the shapes that have been replaced.
     fn compare_rows(&mut self, shapes: &BTreeMap<ShapeId, Vec<String>>) {
         let RowRules { dropped, renamed, truncated } = &mut self.of_rows;
         let names = |seen: &Sighting| {
@@ -338,7 +338,12 @@ impl SourceTable {
         self.added.take_if(|added| {
             [&*truncated, &self.snapshot].into_iter().flatten().any(|cure| added.at.is_before(cure))
         });
-        self.rows = Vec::from_iter(latest(&self.rows, |seen| seen).cloned());
+
+        // If columns may have come after the last change without them, only later changes can tell whether they were dropped.
+        let Some((newest, has)) = latest(&all, |(seen, _)| seen) else { return };
+        let doubted =
+            all.iter().rfind(|(seen, had)| !had.is_subset(has) && seen.first.is_in_doubt_with(&newest.last));
+        self.rows = doubted.map(|(seen, _)| *seen).into_iter().chain([*newest]).cloned().collect();
     }
 
     fn changed_key(&self, is_of_database: bool) -> Option<ChangedKey> {
@@ -549,7 +554,7 @@ impl SourceHistory {
         Some(Json::Object(members).to_string())
     }
 
-    /// The newest shape of each table's rows.
+    /// The newest shape of each table's rows; two where their order is in doubt.
     pub fn newest_shapes(&self) -> BTreeSet<ShapeId> {
         self.tables.values().flat_map(|table| &table.rows).filter_map(|seen| seen.last_row).collect()
     }

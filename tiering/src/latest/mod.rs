@@ -31,6 +31,8 @@ mod fold;
 mod forms;
 mod gather;
 mod history;
+#[cfg(test)]
+mod history_test;
 mod index;
 #[cfg(test)]
 mod kit_test;

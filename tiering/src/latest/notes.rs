@@ -118,7 +118,7 @@ impl StateCheckpoint {
             hints.push(format!(
                 "newer events have lacked {}, so older rows have lost these as dropped columns. If tables with different columns \
                  share the topic, set lake.latest.envelope=none to keep all values, or let add.fields send source.table. If such a \
-                 column was added again, rows that were sent in the same millisecond may have wrong values in it: send them again, \
+                 column was added again, rows that were sent at about that time may have wrong values in it: send them again, \
                  and let add.fields send the log position",
                 Vec::from_iter(dropped.into_iter().take(TABLES_NAMED)).join(", ")
             ));
