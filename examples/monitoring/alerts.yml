@@ -254,6 +254,13 @@ groups:
         annotations:
           summary: "The mirror {{ $labels.mirror }} is over five minutes behind in {{ $labels.topic }}"
           runbook: docs/operate/troubleshoot.md#mirrors
+      - alert: LipnoMirrorPaused
+        expr: max by (job, mirror) (lipno_mirror_paused) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} is still paused, while its source's retention goes on"
+          runbook: docs/operate/troubleshoot.md#mirrors
       - alert: LipnoMirrorMissedRecords
         expr: max by (job, mirror, topic) (delta(lipno_mirror_missed_offsets_total[1h])) > 0
         labels: {severity: critical}

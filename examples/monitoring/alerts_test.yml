@@ -462,11 +462,14 @@ tests:
       - {series: 'lipno_mirror_failing{job="lipno", instance="a", mirror="old", topic="sound"}', values: 0x19 1x2 0x58}
       - {series: 'lipno_mirror_lag_seconds{job="lipno", instance="a", mirror="old", topic="slow"}', values: 0x19 400x60}
       - {series: 'lipno_mirror_lag_seconds{job="lipno", instance="a", mirror="old", topic="sound"}', values: 0x19 400x9 0x50}
+      - {series: 'lipno_mirror_paused{job="lipno", instance="a", mirror="forgotten", topic="slow"}', values: 0x19 1x60}
+      - {series: 'lipno_mirror_paused{job="lipno", instance="a", mirror="old", topic="sound"}', values: 0x19 1x9 0x50}
       - {series: 'lipno_mirror_missed_offsets_total{job="lipno", instance="a", mirror="old", topic="slow"}', values: 0x49 7x30}
       - {series: 'lipno_mirror_missed_offsets_total{job="lipno", instance="a", mirror="old", topic="sound"}', values: 3x80}
     alert_rule_test:
       - {alertname: LipnoMirrorFails, eval_time: 22m}
       - {alertname: LipnoMirrorLags, eval_time: 45m}
+      - {alertname: LipnoMirrorPaused, eval_time: 45m}
       - {alertname: LipnoMirrorMissedRecords, eval_time: 45m}
       - alertname: LipnoMirrorFails
         eval_time: 30m
@@ -481,6 +484,13 @@ tests:
           - exp_labels: {job: lipno, mirror: old, topic: slow, severity: warning}
             exp_annotations:
               summary: "The mirror old is over five minutes behind in slow"
+              runbook: docs/operate/troubleshoot.md#mirrors
+      - alertname: LipnoMirrorPaused
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: {job: lipno, mirror: forgotten, severity: warning}
+            exp_annotations:
+              summary: "The mirror forgotten is still paused, while its source's retention goes on"
               runbook: docs/operate/troubleshoot.md#mirrors
       - alertname: LipnoMirrorMissedRecords
         eval_time: 55m

@@ -212,6 +212,8 @@ table! {
         "For how long the oldest record that this broker has not copied has waited, at most; absent while that is unknown";
     MIRROR_FAILING: Gauge "lipno_mirror_failing" ["mirror" "topic"]
         "1 while a topic is stopped, or this broker cannot copy a partition of it";
+    MIRROR_PAUSED: Gauge "lipno_mirror_paused" ["mirror" "topic"]
+        "1 while a topic's mirror is paused; the same on all brokers";
     MIRROR_MISSED: Counter "lipno_mirror_missed_offsets_total" ["mirror" "topic"]
         "Offsets that the source deleted before they were copied; the same on all brokers";
     LAKE_FOREIGN_COMMITS: Counter "lipno_lake_foreign_commits_total" []

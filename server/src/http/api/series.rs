@@ -254,6 +254,9 @@ pub(crate) fn mirrors(out: &mut String, broker: &Broker, mirrors: &Mirrors) {
     write(&table::MIRROR_LAG, &|_, progress| Some(progress?.lag? as f64));
     write(&table::MIRROR_LAG_SECONDS, &|_, progress| Some(progress?.lag_ms? as f64 / 1000.0));
     write(&table::MIRROR_MISSED, &|mirrored, _| Some(missed(mirrored) as f64));
+    write(&table::MIRROR_PAUSED, &|mirrored, _| {
+        Some(u8::from(image.mirrors.get(&mirrored.mirror)?.is_paused).into())
+    });
     write(&table::MIRROR_FAILING, &|mirrored, progress| {
         let is_stopped = matches!(mirrored.stage, MirrorStage::Stopped(_));
         Some(u8::from(is_stopped || progress.is_some_and(|progress| progress.trouble.is_some())).into())

@@ -36,7 +36,11 @@ def lose_records(lipno: Lipno, source: Broker, target: Broker) -> None:
         send(source.bootstrap, topic, numbers(10, 10))
     wait_copied(source.bootstrap, target.bootstrap, "shorter", "replaced")
 
+    paused = 'lipno_mirror_paused{mirror="m",topic="shorter"}'
+    assert f"{paused} 0" in metrics(target)
     lipno("mirror", "pause", "m")
+    assert f"{paused} 1" in metrics(target)
+
     source.stop()
     shutil.rmtree(source.data)
     (source.folder / "copy").rename(source.data)
