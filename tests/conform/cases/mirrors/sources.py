@@ -98,9 +98,10 @@ class KafkaCluster:
     brokers: list[Program]
 
     def wait_whole(self) -> None:
-        admin = AdminClient({"bootstrap.servers": self.bootstrap, "log_level": 0})
+        """Asks each broker itself, because the others list a killed one as in sync until its session ends."""
 
-        def is_whole() -> bool:
+        def is_whole_at(address: str) -> bool:
+            admin = AdminClient({"bootstrap.servers": address, "log_level": 0})
             try:
                 cluster = admin.list_topics(timeout=5)
             except KafkaException:
@@ -108,7 +109,7 @@ class KafkaCluster:
             partitions = [partition for topic in cluster.topics.values() for partition in topic.partitions.values()]
             return len(cluster.brokers) == 3 and all(len(partition.isrs) == 3 for partition in partitions)
 
-        wait_for("three brokers of Kafka in sync", is_whole, 180)
+        wait_for("three brokers of Kafka in sync", lambda: all(map(is_whole_at, self.bootstrap.split(","))), 180)
 
 
 @contextlib.contextmanager
