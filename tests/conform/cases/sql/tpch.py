@@ -22,7 +22,8 @@ def tpch(context: Context, scale: float) -> tuple[Any, dict[str, str], list[str]
     subprocess.run([context.values["old_duckdb_python"], "-c", GENERATE, file, str(scale)], check=True)
 
     d = engines.connect()
-    d.execute(f"ATTACH '{file}' AS made (READ_ONLY); COPY FROM DATABASE made TO memory; DETACH made")
+    quoted = str(file).replace("'", "''")
+    d.execute(f"ATTACH '{quoted}' AS made (READ_ONLY); COPY FROM DATABASE made TO memory; DETACH made")
     file.unlink()
     columns = {
         name: "; ".join(f"{c[0]} {TPCH_TYPES.get(c[1], c[1].lower())}" for c in d.execute(f"DESCRIBE {name}").fetchall())
