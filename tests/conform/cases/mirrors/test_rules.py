@@ -136,6 +136,9 @@ def lost_records(context: Context, env: dict[str, str]) -> None:
 
         send(source.bootstrap, "orders", itertools.islice(numbers, 10))
         wait_for("the rest of the copy", is_settled)
+        # A cluster with a stopped mirror never counts as whole.
+        require(ends(third.bootstrap, "orders"), [30])
+
         leader.start()
         cluster.wait_whole()
         require(seen(cluster.bootstrap, "orders"), seen(source.bootstrap, "orders"))
