@@ -46,7 +46,9 @@ def test_serializer(context: Context, moto: s3.Moto) -> None:
     glue = Glue(moto.port)
     settings = [*s3.settings(moto.port, "lake"), "lake.schema.glue=true", f"lake.glue.endpoint={glue.front.url}"]
     source = CONFORM / "java/GlueSerializer.java"
-    command = ["java", *JVM, "-cp", f"{context.values['glue_jars']}/*", str(source), f"http://127.0.0.1:{moto.port}"]
+    # The serializer's Guava uses `sun.misc.Unsafe`, of which Java warns.
+    options = [*JVM, "--sun-misc-unsafe-memory-access=allow", "-cp", f"{context.values['glue_jars']}/*"]
+    command = ["java", *options, str(source), f"http://127.0.0.1:{moto.port}"]
     try:
         with Program(context, "java", *command) as write, one_broker(context, *settings) as b:
             for topic, request in requests(context).items():
