@@ -8,7 +8,7 @@ import shutil
 import socket
 import tempfile
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -55,6 +55,8 @@ class Site:
     store_port: int | None = None
     # The case has done harm that a broker logs as an error.
     expects_errors: bool = False
+    # The bucket's objects by their ETags, so that a search need not fetch thousands of them again.
+    fetched: dict[str, bytes] = field(default_factory=dict)
 
     @property
     def first(self) -> Broker:
@@ -115,9 +117,14 @@ class Site:
             return
         client = s3.client(self.store_port, s3.READER)
         for page in client.get_paginator("list_objects_v2").paginate(Bucket=s3.BUCKET):
-            for key in (listed["Key"] for listed in page.get("Contents", ())):
+            for listed in page.get("Contents", ()):
+                etag = listed["ETag"]
                 with contextlib.suppress(client.exceptions.NoSuchKey):
-                    yield key, client.get_object(Bucket=s3.BUCKET, Key=key)["Body"].read()
+                    if etag not in self.fetched:
+                        answer = client.get_object(Bucket=s3.BUCKET, Key=listed["Key"])
+                        etag = answer["ETag"]
+                        self.fetched[etag] = answer["Body"].read()
+                    yield listed["Key"], self.fetched[etag]
 
     def having(self, mark: bytes) -> list[str]:
         """Searches the data folders, the brokers' logs, their unnamed files and the lake."""

@@ -160,22 +160,26 @@ def test_kills(context: Context, kind: str, where: str) -> None:
         wanted = orders.held_before_load()
         producer = Producer({"bootstrap.servers": orders.origin.bootstrap, "enable.idempotence": True, "log_level": 0})
 
-        with Feed(lambda numbers: orders.send_load(producer, len(numbers)), each=3, pause=0.05) as feed:
-            for step, mark in people.items():
+        sent = 0
+        for step, mark in people.items():
+            # The load pauses for the search, or a slow search would leave ever more files for the next.
+            with Feed(lambda numbers: orders.send_load(producer, len(numbers)), each=3, pause=0.05) as feed:
                 restart(at, f"erase-{step}")
                 assert erase_through_kills(at, orders.request(mark)) > 0, f"no broker came to the step {step}"
-                expect(at.having(mark), [])
-                wanted = without(mark, wanted)
+            sent += feed.count
+
+            expect(at.having(mark), [])
+            wanted = without(mark, wanted)
         assert producer.flush(120) == 0
         orders.wait_for_table()
 
         found = at.held(TOPIC)
         expect(orders.held_before_load(), wanted)
-        expect(len(orders.acknowledged), feed.count)
+        expect(len(orders.acknowledged), sent)
         expect(sorted(held.value or b"" for held in found if held.has(b"load")), sorted(orders.acknowledged))
         expect([row[:2] for row in at.rows(TOPIC)], [held[:2] for held in found])
         expect([at.having(mark) for mark in people.values()], [[]] * len(people))
         at.verify(TOPIC)
         if kind == "mirrored":
             at.lipno("mirror", "verify", "old")
-        context.note(f"{len(STEPS)} steps beside {feed.count} records")
+        context.note(f"{len(STEPS)} steps beside {sent} records")
