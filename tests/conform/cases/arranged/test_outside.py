@@ -23,14 +23,17 @@ PRICES = [Decimal(text) for text in ("-99999.99", "-10.00", "-0.51", "-0.50", "-
 TIMES = [datetime.fromisoformat(text) for text in ("1969-12-31T23:59:59.999999", "1970-01-01", "2031-05-06T07:08:09.000001")]
 RARER: dict[str, list[Any]] = {
     "price": PRICES,
+    "total": PRICES,
     "big": [price * 10**20 for price in PRICES],
     "paid": [True, False],
     "seen": TIMES,
     "n": [-(2**30), -1, 7],
 }
-RARER_TYPES = "id long, price decimal(9,2), big decimal(38,2), paid boolean, seen timestamp, n int"
+RARER_TYPES = "id long, price decimal(9,2), total decimal(18,2), big decimal(38,2), paid boolean, seen timestamp, n int"
 RARER_SPECS = ("price, paid", "truncate(50, price)", "bucket(4, price)", "big", "truncate(50, big)", "bucket(4, big)")
-RARER_SPECS_TOO = ("seen", "day(seen)", "bucket(4, seen)", "truncate(10, n)", "bucket(4, n)")
+RARER_SPECS_TOO = ("seen", "day(seen)", "bucket(4, seen)", "truncate(10, n)", "bucket(4, n)", "truncate(50, total)")
+# DuckDB reads the 32 bits of such a constant as 64, and fails with an internal error unless the others happen to fit.
+NOT_FOR_DUCKDB = "truncate(50, price)"
 
 
 @pytest.mark.case("lake arranged: the console lists partitions and what waits")
@@ -106,18 +109,14 @@ def rarer(broker: Broker, engines_by_name: dict[str, Callable[[str], list[Any]]]
         send(broker.bootstrap, f"t{number}", values)
         arranged(broker, f"t{number}")
         verify(broker, f"t{number}")
+        able = {engine: ask for engine, ask in engines_by_name.items() if (engine, spec) != ("DuckDB", NOT_FOR_DUCKDB)}
         for name, value in (
             (name, value) for name, all_of in RARER.items() if name in spec.replace("truncate", "") for value in all_of
         ):
-            # DuckDB 1.5 fails with an internal error.
-            if spec == "truncate(50, price)" and value < 0:
-                continue
             for operator, method in (("=", "__eq__"), ("<=", "__le__"), (">=", "__ge__")):
                 query = f"SELECT id FROM {{}}t{number} WHERE {name} {operator} {literal(value)}"
                 wanted = [(row["id"],) for row in rows if getattr(row[name], method)(value)]
-                wrong += [
-                    (engine, spec, query) for engine, ask in engines_by_name.items() if sorted(map(tuple, ask(query))) != wanted
-                ]
+                wrong += [(engine, spec, query) for engine, ask in able.items() if sorted(map(tuple, ask(query))) != wanted]
     assert not wrong, wrong
 
 
