@@ -46,6 +46,9 @@ Completed updating config for topic greetings.
 `kafka-configs.sh` needs the brackets around a value with commas. Use it for the configs that only Lipno has, because
 `kafka-topics.sh --config` rejects names that are not on its own list.
 
+Some libraries have [bugs of their own](../reference/limits.md#client-libraries), also with Apache Kafka. KafkaJS can lose
+records when a broker fails.
+
 ## Tested libraries
 Written by `cargo xtask conform --clients-table` from the results of a run: unmodified client libraries against one broker
 ([test_matrix.py](../../tests/conform/cases/clients/test_matrix.py) says what each scenario asks), and in the last two columns

@@ -50,17 +50,20 @@ async function produce(a) {
   await producer.connect()
   for await (const line of readline.createInterface({ input: process.stdin })) {
     const { codec, records } = JSON.parse(line)
-    await producer.send({
-      topic: a.topic,
-      compression: codec === 'gzip' ? CompressionTypes.GZIP : CompressionTypes.None,
-      messages: records.map((r) => ({
-        partition: r.partition,
-        timestamp: String(r.timestamp),
-        key: bytes(r.key),
-        value: bytes(r.value),
-        headers: toMap(r.headers),
-      })),
-    })
+    // A call for each partition: a retry drops the records of a partition whose new leader has answered for another.
+    for (const ofPartition of Map.groupBy(records, (r) => r.partition).values()) {
+      await producer.send({
+        topic: a.topic,
+        compression: codec === 'gzip' ? CompressionTypes.GZIP : CompressionTypes.None,
+        messages: ofPartition.map((r) => ({
+          partition: r.partition,
+          timestamp: String(r.timestamp),
+          key: bytes(r.key),
+          value: bytes(r.value),
+          headers: toMap(r.headers),
+        })),
+      })
+    }
     event('sent', { count: records.length })
   }
   await producer.disconnect()
