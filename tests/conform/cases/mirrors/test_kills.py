@@ -82,7 +82,7 @@ def test_cold_source(context: Context) -> None:
 
 @pytest.mark.case("mirrors: three brokers follow three of Kafka 4.4 while each is killed")
 @pytest.mark.needs("java")
-@pytest.mark.limit(1200)
+@pytest.mark.limit(600)
 @pytest.mark.full
 def test_three_kafkas(context: Context) -> None:
     context.allow_lost_connections()
