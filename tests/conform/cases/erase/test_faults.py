@@ -85,9 +85,8 @@ def test_healing(context: Context) -> None:
         wanted = without(mark, at.held("orders"))
         *present, away = at.brokers
 
-        def wait_healed(brokers: list[Broker]) -> None:
-            for broker in brokers:
-                wait_for("the healing", lambda broker=broker: metric(broker, 'lipno_log_damage_total{remedy="mended"}', 0))
+        def is_healed(broker: Broker, *remedies: str) -> bool:
+            return any(metric(broker, f'lipno_log_damage_total{{remedy="{remedy}"}}', 0) for remedy in remedies)
 
         # The only sound copy of the batch is the one that still has the person.
         away.kill()
@@ -100,11 +99,14 @@ def test_healing(context: Context) -> None:
         away.start()
 
         wait_for(lambda: receipts(at.first), lambda: receipts(at.first)[0]["done"], 120)
-        wait_healed(present)
+        # If the sound replica is in sync before it has erased its batch, that does not fit, and its whole log is copied.
+        wait_for("the healing", lambda: all(is_healed(broker, "mended", "copied") for broker in present))
+        assert at.cluster
+        at.cluster.wait_whole()
         expect((at.having(mark), at.held("orders")), ([], wanted))
 
         flip(away, OTHERS[1])
-        wait_healed([away])
+        wait_for("the mending", lambda: is_healed(away, "mended"))
         expect((at.having(mark), at.held("orders")), ([], wanted))
         at.expects_errors = True
 
