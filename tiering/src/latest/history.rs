@@ -20,6 +20,9 @@ use std::collections::{BTreeMap, BTreeSet};
 const TABLES_MAX: usize = 1_024;
 const TRUNCATED_TABLES_MAX: usize = 8_192;
 const ROW_SHAPES_MAX: usize = 256;
+const FORMER_SHAPES_MAX: usize = 8;
+/// Former shapes leave room for those that the tables have now.
+const SHAPES_WITH_FORMER_MAX: usize = 2_048;
 const KEY_SHAPES_MAX: usize = 8;
 const KEY_FIELDS_MAX: usize = 32;
 const DROPPED_MAX: usize = 256;
@@ -131,6 +134,9 @@ struct SourceTable {
     of_keys: KeyRules,
     /// Between runs, the newest, and at most one other whose columns may still exist.
     rows: Vec<Sighting>,
+    /// Replaced shapes, oldest first. With a change from a partition that is read late, they may show that a column went and came back.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    former: Vec<Sighting>,
     keys: Vec<KeySighting>,
     added: Option<AddedColumns>,
     /// The last row that a snapshot has read.
@@ -225,6 +231,32 @@ fn renames(
         .collect()
 }
 
+/// A sighting, and the columns of its shape.
+type SeenColumns<'a> = (&'a Sighting, BTreeSet<&'a String>);
+
+/// The first sighting with each of these columns, and the last without it. Oldest first.
+fn witnesses<'a>(columns: &BTreeSet<&String>, all: &[SeenColumns<'a>]) -> Vec<&'a Sighting> {
+    let mut found = Vec::new();
+    for name in columns {
+        let those = |has: bool| {
+            all.iter().filter(move |(_, names)| names.contains(name) == has).map(|(seen, _)| *seen)
+        };
+        let first_with =
+            those(true).reduce(|first, next| if next.first.is_before(&first.first) { next } else { first });
+        let last_without =
+            those(false).reduce(|last, next| if last.last.is_before(&next.last) { next } else { last });
+
+        for seen in first_with.into_iter().chain(last_without) {
+            if !found.contains(&seen) {
+                found.push(seen);
+            }
+        }
+    }
+
+    found.sort_by_key(|seen| seen.last.sent_us);
+    found
+}
+
 impl SourceTable {
     fn see_key(&mut self, key: &Json<'_>, change: &SeenChange<'_>) {
         let members =
@@ -299,7 +331,7 @@ impl SourceTable {
         }
     }
 
-    /// Notes the columns that went and came, and forgets the shapes that have been replaced.
+    /// Notes the columns that went and came, and forgets the shapes that can tell no more of them.
     fn compare_rows(&mut self, shapes: &BTreeMap<ShapeId, Vec<String>>) {
         let RowRules { dropped, renamed, truncated } = &mut self.of_rows;
         let names = |seen: &Sighting| {
@@ -309,11 +341,18 @@ impl SourceTable {
         let mut all = Vec::from_iter(self.rows.iter().map(|seen| (seen, names(seen))));
         all.sort_by_key(|(seen, _)| seen.first.sent_us);
 
-        // A connector that catches up sends the last change before `ADD COLUMN` and the first after it in one millisecond. That must
-        // not look like a drop.
-        for (earlier, had) in &all {
-            for (later, has) in all.iter().filter(|(later, _)| earlier.first.is_surely_before(&later.last)) {
-                for name in had.difference(has) {
+        let Some((newest, has)) = latest(&all, |(seen, _)| seen) else { return };
+
+        // Former shapes tell only of today's columns. Others would count as dropped anew in each run, which may write all files again.
+        let former = self.former.iter().map(|seen| (seen, names(seen)));
+        let with_former = Vec::from_iter(all.iter().cloned().chain(former));
+        for (index, (earlier, had)) in with_former.iter().enumerate() {
+            // A connector that catches up sends the last change before `ADD COLUMN` and the first after it in one millisecond. That
+            // must not look like a drop.
+            for (later, kept) in
+                with_former.iter().filter(|(later, _)| earlier.first.is_surely_before(&later.last))
+            {
+                for name in had.difference(kept).filter(|name| index < all.len() || has.contains(*name)) {
                     if dropped.get(*name).map_or(dropped.len() < DROPPED_MAX, |at| at.is_before(&later.last))
                     {
                         dropped.insert(name.to_string(), later.last);
@@ -340,10 +379,15 @@ impl SourceTable {
         });
 
         // If columns may have come after the last change without them, only later changes can tell whether they were dropped.
-        let Some((newest, has)) = latest(&all, |(seen, _)| seen) else { return };
         let doubted =
             all.iter().rfind(|(seen, had)| !had.is_subset(has) && seen.first.is_in_doubt_with(&newest.last));
-        self.rows = doubted.map(|(seen, _)| *seen).into_iter().chain([*newest]).cloned().collect();
+        let rows = Vec::from_iter(doubted.map(|(seen, _)| *seen).into_iter().chain([*newest]).cloned());
+
+        let mut former = witnesses(has, &with_former);
+        former.retain(|seen| !rows.contains(seen));
+        let forgotten = former.len().saturating_sub(FORMER_SHAPES_MAX);
+        self.former = former.into_iter().skip(forgotten).cloned().collect();
+        self.rows = rows;
     }
 
     fn changed_key(&self, is_of_database: bool) -> Option<ChangedKey> {
@@ -483,6 +527,11 @@ impl SourceHistory {
             }
             let sightings = table.rows.iter().chain(table.keys.iter().map(|key| &key.seen));
             used.extend(sightings.flat_map(|seen| [seen.first_row, seen.last_row]).flatten());
+        }
+
+        for table in self.tables.values_mut() {
+            table.former.truncate(SHAPES_WITH_FORMER_MAX.saturating_sub(used.len()));
+            used.extend(table.former.iter().filter_map(|seen| seen.last_row));
         }
         self.shapes.retain(|shape, _| used.contains(shape));
     }

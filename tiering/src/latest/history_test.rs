@@ -1,13 +1,32 @@
-//! Which columns count as dropped when two partitions leave the order of changes open.
+//! Which columns count as dropped when partitions leave the order of changes open, or are read at different paces.
 
-use super::KeyBytes;
 use super::forms::TableName;
 use super::history::{SeenChange, ShapeId, SourceHistory};
-use super::order::Stamp;
+use super::order::{Clock, LogPosition, Stamp};
+use super::{KeyBytes, StateRow};
 use std::collections::BTreeSet;
 
 const NARROW: ShapeId = 1;
 const WIDE: ShapeId = 2;
+
+/// The names in each shape. PostgreSQL puts a column that comes back at the end.
+const SHAPES: [&[&str]; 5] =
+    [&["id", "size"], &["id"], &["id", "note"], &["id", "note", "size"], &["id", "size", "note"]];
+
+fn see(history: &mut SourceHistory, shape: ShapeId, stamp: &Stamp) {
+    let names = SHAPES[shape as usize].iter().map(ToString::to_string);
+    history.shapes.insert(shape, names.collect());
+
+    let change = SeenChange {
+        table: TableName::default(),
+        stamp,
+        row: Some(shape),
+        has_all_columns: true,
+        is_snapshot: false,
+        key_schema: None,
+    };
+    history.see(&change, &mut KeyBytes::new());
+}
 
 /// A source table whose changes have neither a log position nor a time of their own.
 struct UnorderedTable {
@@ -22,9 +41,6 @@ impl UnorderedTable {
     }
 
     fn see(&mut self, shape: ShapeId, partition: i32, sent_ms: i64) {
-        let names = if shape == WIDE { vec!["id".into(), "note".into()] } else { vec!["id".into()] };
-        self.history.shapes.insert(shape, names);
-
         self.offset += 1;
         let stamp = Stamp {
             partition,
@@ -33,15 +49,7 @@ impl UnorderedTable {
             is_sent_exact: self.has_exact_times,
             ..Stamp::default()
         };
-        let change = SeenChange {
-            table: TableName::default(),
-            stamp: &stamp,
-            row: Some(shape),
-            has_all_columns: true,
-            is_snapshot: false,
-            key_schema: None,
-        };
-        self.history.see(&change, &mut KeyBytes::new());
+        see(&mut self.history, shape, &stamp);
     }
 
     /// Ends a run, and compares the dropped columns and the shapes whose columns are shown.
@@ -105,4 +113,56 @@ fn a_doubted_column_stays_if_later_changes_have_it() {
 
     table.see(WIDE, 0, 200_000);
     table.expect(&[], &[WIDE]);
+}
+
+/// The stamp of a database's change with this number. Each is in a partition of its own.
+fn logged(number: usize) -> Stamp {
+    let place = number as i64 + 1;
+    Stamp {
+        partition: number as i32,
+        time_us: place,
+        clock: Clock::Database,
+        sent_us: place,
+        log: LogPosition::of_lsn(place),
+        ..Stamp::default()
+    }
+}
+
+/// All lists of four numbers below `end`.
+fn lists_of_four(end: usize) -> impl Iterator<Item = [usize; 4]> {
+    (0..end.pow(4)).map(move |number| [0, 1, 2, 3].map(|digit| number / end.pow(digit) % end))
+}
+
+fn object_with<'a>(names: impl Iterator<Item = &'a &'a str>) -> String {
+    let members = Vec::from_iter(names.map(|name| format!("\"{name}\":1")));
+    format!("{{{}}}", members.join(","))
+}
+
+#[test]
+fn rows_lose_the_values_of_dropped_columns_in_whatever_order_runs_read_the_partitions() {
+    let orders = Vec::from_iter(lists_of_four(4).filter(|order| BTreeSet::from(*order).len() == 4));
+
+    for shapes in lists_of_four(SHAPES.len()) {
+        for order in &orders {
+            let mut history = SourceHistory::default();
+            for number in *order {
+                see(&mut history, shapes[number] as ShapeId, &logged(number));
+                history.settle();
+            }
+
+            for (number, shape) in shapes.into_iter().enumerate() {
+                let sent = object_with(SHAPES[shape].iter());
+                let row =
+                    StateRow { stamp: logged(number), value: sent.clone().into(), ..StateRow::default() };
+                let has_stayed =
+                    |name: &&&str| shapes[number..].iter().all(|later| SHAPES[*later].contains(name));
+
+                assert_eq!(
+                    history.as_of_today(&row).unwrap_or(sent),
+                    object_with(SHAPES[shape].iter().filter(has_stayed)),
+                    "change {number} of the shapes {shapes:?}, read in the order {order:?}"
+                );
+            }
+        }
+    }
 }
