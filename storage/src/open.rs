@@ -371,6 +371,13 @@ impl<D: Disk> Opening<'_, D> {
         let epoch = if tail.is_some() { self.epoch_below(next_offset) } else { self.epoch };
         let from = ScanFrom { position, next_offset, epoch, file_len: f.len.min(u32::MAX.into()) };
         let ending = self.scan_into(&segment, from, self.newest_ms(f), replay)?;
+
+        // A cut vouches for the entries in its file's index. The scan's own have guessed times, and must not be saved over them.
+        let scanned_end = segment.state.read().end_offset;
+        if let Some((point, end)) = f.cut.filter(|(_, end)| *end == scanned_end) {
+            *segment.state.write() = SegmentState::at_point(&point, end);
+        }
+
         self.scanned.push(segment.clone());
         Ok((segment, ending))
     }

@@ -181,6 +181,30 @@ fn a_crash_after_a_cut_to_the_start_keeps_the_producers_of_deleted_segments() {
     }
 }
 
+/// A start that replays the cut file must not guess them. The next cut would save that guess over a part of the index.
+#[test]
+fn a_cut_file_keeps_its_append_times() {
+    let mut r = Rig::new();
+    for n in 0..3 {
+        r.now_ms += 5_000;
+        r.append(2, n);
+    }
+    let longer = r.checkpoint();
+    r.truncate(4);
+    let times = r.batches(0);
+
+    r.reopen(Some(&longer));
+    assert_eq!(r.batches(0), times);
+
+    r.upkeep();
+    r.append(2, 9);
+    r.upkeep();
+    r.truncate(4);
+    let shorter = r.checkpoint();
+    r.reopen(Some(&shorter));
+    assert_eq!(r.batches(0), times);
+}
+
 #[test]
 fn only_what_follows_the_checkpoint_is_read() {
     for (to, read) in [(29, vec![28]), (28, vec![]), (26, vec![24])] {
