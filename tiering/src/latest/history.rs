@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Of further source tables only truncates are noted, and of those beyond the second limit nothing.
-const TABLES_MAX: usize = 1_024;
+pub(super) const TABLES_MAX: usize = 1_024;
 const TRUNCATED_TABLES_MAX: usize = 8_192;
 const ROW_SHAPES_MAX: usize = 256;
 const FORMER_SHAPES_MAX: usize = 8;
@@ -137,6 +137,12 @@ struct SourceTable {
     /// Replaced shapes, oldest first. With a change from a partition that is read late, they may show that a column went and came back.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     former: Vec<Sighting>,
+    /// The newest change when a former shape last found no room. Older changes cannot be compared with all that came before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    forgot_at: Option<Stamp>,
+    /// The last change at which a limit may have hidden that a column was dropped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lost_track_at: Option<Stamp>,
     keys: Vec<KeySighting>,
     added: Option<AddedColumns>,
     /// The last row that a snapshot has read.
@@ -353,8 +359,9 @@ impl SourceTable {
                 with_former.iter().filter(|(later, _)| earlier.first.is_surely_before(&later.last))
             {
                 for name in had.difference(kept).filter(|name| index < all.len() || has.contains(*name)) {
-                    if dropped.get(*name).map_or(dropped.len() < DROPPED_MAX, |at| at.is_before(&later.last))
-                    {
+                    if dropped.len() >= DROPPED_MAX && !dropped.contains_key(*name) {
+                        keep_later(&mut self.lost_track_at, &later.last);
+                    } else if dropped.get(*name).is_none_or(|at| at.is_before(&later.last)) {
                         dropped.insert(name.to_string(), later.last);
                     }
                 }
@@ -374,9 +381,11 @@ impl SourceTable {
                 added.at = earlier.last;
             }
         }
-        self.added.take_if(|added| {
-            [&*truncated, &self.snapshot].into_iter().flatten().any(|cure| added.at.is_before(cure))
-        });
+
+        let cures = [*truncated, self.snapshot];
+        let is_cured = |at: &Stamp| cures.iter().flatten().any(|cure| at.is_before(cure));
+        self.added.take_if(|added| is_cured(&added.at));
+        self.lost_track_at.take_if(|at| is_cured(at));
 
         // If columns may have come after the last change without them, only later changes can tell whether they were dropped.
         let doubted =
@@ -385,9 +394,33 @@ impl SourceTable {
 
         let mut former = witnesses(has, &with_former);
         former.retain(|seen| !rows.contains(seen));
-        let forgotten = former.len().saturating_sub(FORMER_SHAPES_MAX);
-        self.former = former.into_iter().skip(forgotten).cloned().collect();
+        self.former = former.into_iter().cloned().collect();
         self.rows = rows;
+    }
+
+    /// Forgets the oldest of the former shapes, until no more than `room` are left.
+    fn limit_former(&mut self, room: usize) {
+        let surplus = self.former.len().saturating_sub(room);
+        if surplus == 0 {
+            return;
+        }
+
+        self.former.drain(..surplus);
+        self.forgot_at = self.rows.last().map(|newest| newest.last);
+    }
+
+    fn see_row(&mut self, shape: ShapeId, stamp: &Stamp) {
+        if self.forgot_at.is_some_and(|at| stamp.is_before(&at)) {
+            keep_later(&mut self.lost_track_at, stamp);
+        }
+
+        if let Some(seen) = self.rows.iter_mut().rfind(|seen| seen.last_row == Some(shape)) {
+            seen.add(stamp, Some(shape));
+        } else if self.rows.len() < ROW_SHAPES_MAX {
+            self.rows.push(Sighting::new(stamp, Some(shape)));
+        } else {
+            keep_later(&mut self.lost_track_at, stamp);
+        }
     }
 
     fn changed_key(&self, is_of_database: bool) -> Option<ChangedKey> {
@@ -459,12 +492,8 @@ impl SourceHistory {
         if change.is_snapshot {
             keep_later(&mut table.snapshot, change.stamp);
         }
-        if change.has_all_columns && change.row.is_some() {
-            if let Some(seen) = table.rows.iter_mut().rfind(|seen| seen.last_row == change.row) {
-                seen.add(change.stamp, change.row);
-            } else if table.rows.len() < ROW_SHAPES_MAX {
-                table.rows.push(Sighting::new(change.stamp, change.row));
-            }
+        if let Some(shape) = change.row.filter(|_| change.has_all_columns) {
+            table.see_row(shape, change.stamp);
         }
 
         table.see_key(&parse_object(key).unwrap_or_default(), change);
@@ -530,7 +559,7 @@ impl SourceHistory {
         }
 
         for table in self.tables.values_mut() {
-            table.former.truncate(SHAPES_WITH_FORMER_MAX.saturating_sub(used.len()));
+            table.limit_former(SHAPES_WITH_FORMER_MAX.saturating_sub(used.len()).min(FORMER_SHAPES_MAX));
             used.extend(table.former.iter().filter_map(|seen| seen.last_row));
         }
         self.shapes.retain(|shape, _| used.contains(shape));
@@ -624,6 +653,11 @@ impl SourceHistory {
 
     pub fn dropped_columns(&self) -> BTreeSet<&str> {
         self.tables.values().flat_map(|table| table.of_rows.dropped.keys()).map(String::as_str).collect()
+    }
+
+    /// The names of the source tables in which a limit may have hidden that a column was dropped.
+    pub fn tables_beyond_limits(&self) -> impl Iterator<Item = &str> {
+        self.tables.values().filter(|table| table.lost_track_at.is_some()).map(|table| &*table.name)
     }
 
     pub fn is_empty(&self) -> bool {

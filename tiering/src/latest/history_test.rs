@@ -1,10 +1,12 @@
 //! Which columns count as dropped when partitions leave the order of changes open, or are read at different paces.
 
+use super::config::StateConfig;
 use super::forms::TableName;
 use super::history::{SeenChange, ShapeId, SourceHistory};
 use super::order::{Clock, LogPosition, Stamp};
-use super::{KeyBytes, StateRow};
+use super::{KeyBytes, StateCheckpoint, StateRow};
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 const NARROW: ShapeId = 1;
 const WIDE: ShapeId = 2;
@@ -16,16 +18,18 @@ const SHAPES: [&[&str]; 5] =
 fn see(history: &mut SourceHistory, shape: ShapeId, stamp: &Stamp) {
     let names = SHAPES[shape as usize].iter().map(ToString::to_string);
     history.shapes.insert(shape, names.collect());
+    history.see(&change_with(shape, stamp), &mut KeyBytes::new());
+}
 
-    let change = SeenChange {
+fn change_with(shape: ShapeId, stamp: &Stamp) -> SeenChange<'_> {
+    SeenChange {
         table: TableName::default(),
         stamp,
         row: Some(shape),
         has_all_columns: true,
         is_snapshot: false,
         key_schema: None,
-    };
-    history.see(&change, &mut KeyBytes::new());
+    }
 }
 
 /// A source table whose changes have neither a log position nor a time of their own.
@@ -165,4 +169,124 @@ fn rows_lose_the_values_of_dropped_columns_in_whatever_order_runs_read_the_parti
             }
         }
     }
+}
+
+#[test]
+fn a_former_shape_does_not_drop_its_columns_again_in_later_runs() {
+    let mut history = SourceHistory::default();
+    for (number, shape) in [WIDE, NARROW].into_iter().enumerate() {
+        see(&mut history, shape, &logged(number));
+        history.settle();
+    }
+    let before = history.clone();
+
+    see(&mut history, NARROW, &logged(2));
+    history.settle();
+
+    assert!(!history.moves_values_since(&before, |_| true));
+}
+
+/// Notes a change that has a shape of its own, with the columns of these numbers.
+fn see_columns(history: &mut SourceHistory, stamp: &Stamp, columns: Range<usize>) {
+    let shape = stamp.time_us.cast_unsigned();
+    history.shapes.insert(shape, columns.map(|number| format!("c{number}")).collect());
+    history.see(&change_with(shape, stamp), &mut KeyBytes::new());
+}
+
+fn is_beyond_limits(history: &SourceHistory) -> bool {
+    history.tables_beyond_limits().next().is_some()
+}
+
+/// A table that got one more column in each of so many runs. Its changes have the even numbers.
+fn grown_table(runs: usize) -> SourceHistory {
+    let mut history = SourceHistory::default();
+    for run in 0..runs {
+        see_columns(&mut history, &logged(2 * run), 0..run + 2);
+        history.settle();
+    }
+    history
+}
+
+#[test]
+fn a_drop_that_is_read_late_is_noticed_or_else_reported() {
+    for runs in 2..16 {
+        let mut history = grown_table(runs);
+        assert!(!is_beyond_limits(&history), "{runs} runs that read in order");
+
+        see_columns(&mut history, &logged(1), 1..2);
+        history.settle();
+
+        let is_noticed = history.dropped_columns().contains("c0");
+        assert_eq!(is_noticed, runs <= 9, "{runs} runs");
+        assert_eq!(is_beyond_limits(&history), !is_noticed, "{runs} runs");
+    }
+}
+
+#[test]
+fn the_status_tells_of_forgotten_columns_until_a_snapshot_comes() {
+    let mut saved = StateCheckpoint { history: grown_table(12), ..StateCheckpoint::default() };
+    let is_told = |saved: &StateCheckpoint| {
+        saved.notes(&StateConfig::default()).hints.iter().any(|hint| hint.contains("changed more often"))
+    };
+
+    see_columns(&mut saved.history, &logged(1), 1..2);
+    saved.history.settle();
+    assert!(is_told(&saved));
+
+    let stamp = logged(100);
+    let snapshot = SeenChange { is_snapshot: true, row: None, ..change_with(NARROW, &stamp) };
+    saved.history.see(&snapshot, &mut KeyBytes::new());
+    saved.history.settle();
+    assert!(!is_told(&saved));
+}
+
+#[test]
+fn too_many_dropped_columns_are_reported() {
+    for dropped in [256, 257] {
+        let mut history = SourceHistory::default();
+        see_columns(&mut history, &logged(0), 0..dropped + 1);
+        see_columns(&mut history, &logged(1), 0..1);
+        history.settle();
+
+        assert_eq!(is_beyond_limits(&history), dropped > 256);
+    }
+}
+
+#[test]
+fn too_many_shapes_in_a_run_are_reported() {
+    for shapes in [256, 257] {
+        let mut history = SourceHistory::default();
+        for number in 0..shapes {
+            see_columns(&mut history, &logged(number), 0..1);
+        }
+        history.settle();
+
+        assert_eq!(is_beyond_limits(&history), shapes > 256);
+    }
+}
+
+#[test]
+fn source_tables_that_find_no_room_for_former_shapes_report_a_late_change() {
+    const TABLES: usize = 600;
+    const CHANGES: usize = 5;
+    let stamp =
+        |table: usize, change: usize| Stamp { source: table as u64 + 1, ..logged(table * CHANGES + change) };
+    let mut history = SourceHistory::default();
+
+    // Each has three former shapes and today's, which are more than 2,048 in all.
+    for table in 0..TABLES {
+        for change in [0, 2, 3, 4] {
+            see_columns(&mut history, &stamp(table, change), 0..change + 2);
+        }
+    }
+    history.settle();
+    assert!(!is_beyond_limits(&history));
+
+    see_columns(&mut history, &stamp(0, 1), 1..2);
+    history.settle();
+    assert!(history.dropped_columns().contains("c0") && !is_beyond_limits(&history));
+
+    see_columns(&mut history, &stamp(TABLES - 1, 1), 1..2);
+    history.settle();
+    assert!(is_beyond_limits(&history));
 }

@@ -2,7 +2,7 @@
 
 use super::checkpoint::RewriteCost;
 use super::config::{Envelope, StateConfig, WriteMode};
-use super::history::ChangedKey;
+use super::history::{ChangedKey, TABLES_MAX};
 use super::{StateCheckpoint, StateCounts};
 use serde::Serialize;
 
@@ -121,6 +121,19 @@ impl StateCheckpoint {
                  column was added again, rows that were sent at about that time may have wrong values in it: send them again, \
                  and let add.fields send the log position",
                 Vec::from_iter(dropped.into_iter().take(TABLES_NAMED)).join(", ")
+            ));
+        }
+        for table in self.history.tables_beyond_limits().take(TABLES_NAMED) {
+            let table = if table.is_empty() { "the source table" } else { table };
+            hints.push(format!(
+                "the columns of {table} have changed more often than a state table remembers. If one was dropped and added \
+                 again, older rows may still have values in it: take a new snapshot"
+            ));
+        }
+        if self.history.is_full() {
+            hints.push(format!(
+                "it has {TABLES_MAX} source tables or more, so it no longer notices dropped columns or changed keys in all of \
+                 them. Spread the tables over several topics"
             ));
         }
 
