@@ -317,10 +317,7 @@ impl<M: Machine<T>, T> Runtime<M, T> {
             }
             Err(Unread::Failed) => {
                 l.phase = Phase::Lost;
-                self.looks.insert(
-                    term.partition,
-                    a.now.mono_ms + (a.now.mono_ms - l.began_ms).clamp(LOST_MS_MIN, LOST_MS),
-                );
+                self.looks.insert(term.partition, l.next_look_at_lost(a));
                 self.has_changed = true;
             }
         }
@@ -347,6 +344,11 @@ impl<M: Machine<T>, T> Runtime<M, T> {
                 self.looks.insert(partition, l.next_look(a));
             }
             (Phase::Early, _) | (Phase::Lost, Some(_)) => out.push(Effect::Read(l.term)),
+            // An offline replica may come back in the same epoch.
+            (Phase::Lost, None) => {
+                l.phase = Phase::Lost;
+                self.looks.insert(partition, l.next_look_at_lost(a));
+            }
             (phase, _) => l.phase = phase,
         }
     }
@@ -517,6 +519,10 @@ impl<M: Machine<T>, T> Runtime<M, T> {
 impl<R> Led<R> {
     fn next_look(&self, a: &Around<'_>) -> i64 {
         a.now.mono_ms + ((a.now.mono_ms - self.began_ms) / 4).clamp(LOOK_MS_MIN, LOOK_MS_MAX)
+    }
+
+    fn next_look_at_lost(&self, a: &Around<'_>) -> i64 {
+        a.now.mono_ms + (a.now.mono_ms - self.began_ms).clamp(LOST_MS_MIN, LOST_MS)
     }
 
     fn has_lease(&self, a: &Around<'_>) -> bool {

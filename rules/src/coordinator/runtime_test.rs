@@ -353,6 +353,23 @@ fn a_partition_that_was_not_read_is_never_taken_for_empty() {
     assert_eq!(r.runtime.next_deadline(), None, "an idle runtime sleeps");
 }
 
+#[test]
+fn a_lost_partition_is_read_again_when_its_replica_is_back() {
+    let mut r = committed(1);
+    r.elect(ME);
+    r.wait(HEAL_MS);
+    let term = r.reads.remove(0);
+    r.on(Event::Read(term, Err(Unread::Failed)));
+
+    r.standing.epoch += 1;
+    r.wait(LOST_MS);
+    assert_eq!((r.runtime.state(0), r.reads.len()), (State::Lost, 0));
+
+    r.standing.epoch -= 1;
+    r.wait(LOST_MS);
+    assert_eq!(r.reads, [term]);
+}
+
 /// librdkafka hands COORDINATOR_NOT_AVAILABLE to the application that asks for its committed offsets.
 #[test]
 fn requests_wait_while_another_replica_may_heal_the_partition() {
