@@ -166,6 +166,42 @@ fn a_damaged_follower_of_an_idle_partition_leaves_and_copies_anew() {
     assert_eq!((c.at(3).why_offline(), c.isr().len()), (None, 3));
 }
 
+/// The leader has given up its log, and all others have left the ISR before its own wish to leave arrives.
+fn damaged_leader_left_alone() -> Cluster {
+    let mut c = Cluster::new();
+    c.at(1).copy_anew("a bit has flipped");
+    let late = c.tick(1, 1);
+
+    c.fence(2);
+    c.fence(3);
+    late.into_iter().for_each(|command| c.apply(command));
+    assert_eq!(c.isr(), [1]);
+    c
+}
+
+#[test]
+fn a_leader_that_wanted_a_better_copy_leads_on_when_it_is_left_alone() {
+    let mut c = damaged_leader_left_alone();
+    c.unfence(2);
+    c.unfence(3);
+    settle_long(&mut c);
+    assert_eq!((c.at(1).why_offline(), c.isr().len()), (None, 3));
+    assert!(c.at(1).reader().is_suspected(), "its damage is looked at again");
+
+    let answer = c.put(1, "b");
+    c.settle();
+    assert_eq!(*answer.lock(), Some(Ack::Stored { base_offset: 1 }));
+}
+
+#[test]
+fn a_leader_that_is_left_alone_stays_offline_if_its_log_has_failed_since() {
+    let mut c = damaged_leader_left_alone();
+    c.at(1).set_damaged("it ends before its table");
+    settle_long(&mut c);
+
+    assert!(c.at(1).why_offline().is_some());
+}
+
 #[test]
 fn a_follower_with_an_unhealthy_disk_leaves_at_once_but_of_two_only_one() {
     let mut c = Cluster::new();

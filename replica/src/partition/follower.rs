@@ -45,6 +45,8 @@ pub(super) struct Copying {
     pub inherited: Producers,
     /// The replica is offline, and a fresh copy of the leader's log would fix that.
     pub is_damaged: bool,
+    /// It is offline only because another replica has a better copy.
+    pub is_usable: bool,
     /// The dir's thread has been asked for the repair, or to save the log start.
     pub is_submitted: bool,
     pub retry_ms: Option<i64>,

@@ -376,6 +376,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             }
             drop(s);
             self.retry_yield(now);
+            self.lead_on_if_alone(now);
             return None;
         }
         let change = |by, isr, successor| {

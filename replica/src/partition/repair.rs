@@ -4,6 +4,7 @@
 //! - No sync, upkeep or checkpoint of the log runs meanwhile, so no durable end of the longer log is reported afterwards.
 //! - A repair waits for a running compaction, which stops early.
 //! - A repair that has not begun when the leader epoch ends is cancelled.
+//! - A replica that gives up a usable log for a better copy goes on with its own if it is left as the ISR's only member.
 //! - The ends and the producer state change together with the log, under one lock.
 
 use super::open::Replayed;
@@ -14,18 +15,61 @@ use rules::clock::Now;
 use rules::partition::LogLoss;
 use rules::partition::Repair;
 use rules::partition::producer::Aborted;
+use storage::damage::Suspicion;
 use storage::flush::FlushTarget;
 use storage::{Disk, LogError};
 
 impl<D: Disk, W: Wake> Partition<D, W> {
     /// Takes the replica offline, unless it already is. Once it follows a leader from outside the ISR, it copies the log afresh.
     pub fn set_damaged(&self, why: &str) {
+        self.give_up_log(why, false);
+    }
+
+    /// As `set_damaged`, for a log that could serve on, but for which another member of the ISR has a better copy.
+    pub fn copy_anew(&self, why: &str) {
+        self.give_up_log(why, true);
+    }
+
+    fn give_up_log(&self, why: &str, is_usable: bool) {
         let mut s = self.state.lock();
-        if !s.machine.is_offline() {
+        if s.machine.is_offline() {
+            s.copy.is_usable &= is_usable;
+        } else {
             s.copy.is_damaged = true;
+            s.copy.is_usable = is_usable;
             self.go_offline(s, why);
             tracing::error!("{}-{} is offline: {why}", self.topic, self.id.partition.0);
         }
+    }
+
+    /// Takes `copy_anew` back if the better copy has left the ISR first, because nobody else could lead then.
+    pub(super) fn lead_on_if_alone(&self, now: Now) {
+        let mut s = self.state.lock();
+        let is_untouched = s.copy.unfinished.is_none() && !s.machine.is_repairing();
+        let is_usable = s.copy.is_damaged && s.copy.is_usable && is_untouched && !self.dir.is_failed();
+        if !is_usable || !s.machine.leads_without_members() {
+            return;
+        }
+
+        s.copy.is_damaged = false;
+        s.copy.is_usable = false;
+        s.machine.go_online();
+        let yields = s.follow_cold();
+        s.machine.review(now.mono_ms);
+        self.announce(s, true);
+
+        // Syncs and upkeep have skipped the log meanwhile.
+        self.after_append(true, true);
+        if yields {
+            self.submit_yield(now);
+        }
+
+        self.reader.suspect(Suspicion::Anywhere);
+        tracing::warn!(
+            "{}-{} leads on with its damaged log, because no other replica is in sync",
+            self.topic,
+            self.id.partition.0
+        );
     }
 
     pub(super) fn submit_repair(&self, now: Now) {
@@ -141,6 +185,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if std::mem::take(&mut s.copy.is_damaged) || !s.machine.is_offline() {
             s.machine.on_reset(to, producers);
         }
+        s.copy.is_usable = false;
         (s.copy.saved_start, s.copy.unfinished, s.copy.yield_failed_ms) = (-1, None, None);
         Ok(())
     }

@@ -451,6 +451,11 @@ impl<A, F> PartitionMachine<A, F> {
         }
     }
 
+    /// The replica goes on with the log that it had when it went offline.
+    pub fn go_online(&mut self) {
+        self.offline = false;
+    }
+
     pub fn park_fetch(&mut self, token: F) -> usize {
         self.fetchers.insert(token)
     }

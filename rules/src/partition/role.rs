@@ -111,6 +111,11 @@ impl<A, F> PartitionMachine<A, F> {
         self.isr().is_some_and(|isr| isr.members().any(|m| m.by == id))
     }
 
+    /// Whether this replica leads, and the ISR has no other member that could take over.
+    pub fn leads_without_members(&self) -> bool {
+        self.view.role == Role::Leader && self.view.others.iter().all(|peer| !peer.is_in_isr)
+    }
+
     /// The log's end when the lead began.
     pub fn epoch_start(&self) -> i64 {
         self.epoch_start

@@ -164,7 +164,7 @@ async fn heal(broker: &Arc<Broker>, cold: &ColdTables, p: &Arc<Replica>, d: Dama
             }
             Step::CopyAnew => {
                 LOG_DAMAGE.counter(&["copied"]).increment(1);
-                p.set_damaged(&format!(
+                p.copy_anew(&format!(
                     "{what}, so the log is copied anew from a sound replica: check that disk"
                 ));
                 return step;

@@ -202,7 +202,7 @@ impl Process {
                     {
                         w.strike(Fault::HoldCommands, machine_of(leader), w.within(0, 3 * SECOND));
                     }
-                    return replica.set_damaged("a bit has flipped");
+                    return replica.copy_anew("a bit has flipped");
                 }
                 Step::GiveUp
                     if !is_unfit

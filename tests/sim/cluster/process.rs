@@ -388,6 +388,10 @@ impl Process {
             let ends = Some(x.replica.ends());
             if x.ends.replace(ends) != ends && !self.has_failed() {
                 self.w.judge(&x.ledger, |l| l.observe(self, &x.replica));
+                // The ledger skips an offline replica's ends, and it may come back with the same.
+                if x.replica.why_offline().is_some() {
+                    x.ends.set(None);
+                }
             }
         }
     }
