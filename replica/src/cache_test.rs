@@ -100,6 +100,22 @@ fn only_a_burst_of_cached_writes_defers_the_checkpoint() {
 }
 
 #[test]
+fn a_log_that_goes_offline_in_a_burst_still_gets_its_checkpoint() {
+    let c = Cluster::of(1);
+    c.produce(1, &one_record(CHECKPOINT_BYTES as usize));
+    for _ in 0..3 {
+        c.produce(1, &one_record(2_000));
+    }
+    c.disk(1);
+    c.at(1).set_damaged("a bit has flipped");
+
+    c.checkpoint(1);
+
+    let saved = c.nodes[&1].dirs()[0].checkpoint_of(&crate::rig_test::ID).unwrap();
+    assert_eq!(saved.map(|record| record.recovery_point), Some(c.at(1).ends().log_end));
+}
+
+#[test]
 fn no_blocks_are_reserved_until_a_backlog_is_synced() {
     let c = Cluster::of(1);
     c.reconfigure(1, |config| config.log = LogConfig::default());

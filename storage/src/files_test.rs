@@ -179,7 +179,7 @@ fn a_folder_that_cannot_be_opened_is_synced_later() {
     assert!(log.capture().is_none(), "nothing in it counts without a name");
     disk.allow(100);
     upkeep(&mut log).unwrap();
-    assert!(log.is_named());
+    assert!(log.capture().is_some());
     let end = log.end();
     append(&mut log);
     log.capture().unwrap().sync().unwrap();

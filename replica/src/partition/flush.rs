@@ -90,16 +90,17 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
             let taken = {
                 let mut s = self.state.lock();
                 let s = &mut *s;
-                if s.machine.is_offline() && !s.log.is_named() {
-                    // The partition is offline, so no upkeep will rename its file.
-                    return Err(LogError::Stale);
-                }
                 // The next start takes it for both the high watermark and the last stable offset.
                 let stable = s.machine.ends().last_stable;
                 let aborted =
                     Aborted { saved: s.log.saved_aborted() as u32, unsaved: s.log.unsaved_aborted() };
                 let state = s.machine.producers.encode(&aborted);
-                s.log.plan_checkpoint(stable, state)
+                let taken = s.log.plan_checkpoint(stable, state);
+                if taken.is_none() && s.machine.is_offline() {
+                    // No upkeep runs for an offline partition, so another try would end alike.
+                    return Err(LogError::Stale);
+                }
+                taken
             };
             if let Some(taken) = taken {
                 return taken.run();
@@ -128,11 +129,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         loop {
             let plan = {
                 let mut s = self.state.lock();
+                s.log.defer_seals(defers_seals);
                 if s.machine.is_offline() {
                     return Ok(());
                 }
                 let need = !s.unready.is_empty() || s.no_space || s.copy.needs_file;
-                s.log.defer_seals(defers_seals);
                 let plan = s.log.plan_upkeep(need);
                 plan.map(|p| p.with_producers(|| s.machine.producers.encode(&Aborted::default())))
             };

@@ -293,10 +293,6 @@ impl<D: Disk> Log<D> {
     pub fn is_ready(&self) -> bool {
         self.active.is_some()
     }
-    /// The newest segment's file has its final name.
-    pub fn is_named(&self) -> bool {
-        self.active.as_ref().is_none_or(|a| !a.is_unnamed())
-    }
     pub fn reader(&self) -> Arc<RwLock<SegmentList<D>>> {
         self.list.clone()
     }
