@@ -172,8 +172,10 @@ fn damaged_leader_left_alone() -> Cluster {
     c.at(1).copy_anew("a bit has flipped");
     let late = c.tick(1, 1);
 
-    c.fence(2);
-    c.fence(3);
+    for n in [2, 3] {
+        c.at(n).set_damaged("its folder is missing");
+        c.tick(n, 1).into_iter().for_each(|command| c.apply(command));
+    }
     late.into_iter().for_each(|command| c.apply(command));
     assert_eq!(c.isr(), [1]);
     c
@@ -182,8 +184,6 @@ fn damaged_leader_left_alone() -> Cluster {
 #[test]
 fn a_leader_that_wanted_a_better_copy_leads_on_when_it_is_left_alone() {
     let mut c = damaged_leader_left_alone();
-    c.unfence(2);
-    c.unfence(3);
     settle_long(&mut c);
     assert_eq!((c.at(1).why_offline(), c.isr().len()), (None, 3));
     assert!(c.at(1).reader().is_suspected(), "its damage is looked at again");
@@ -191,6 +191,15 @@ fn a_leader_that_wanted_a_better_copy_leads_on_when_it_is_left_alone() {
     let answer = c.put(1, "b");
     c.settle();
     assert_eq!(*answer.lock(), Some(Ack::Stored { base_offset: 1 }));
+}
+
+#[test]
+fn a_leader_that_wanted_a_better_copy_leads_on_when_it_becomes_the_only_replica() {
+    let mut c = Cluster::new();
+    c.at(1).copy_anew("a bit has flipped");
+    c.move_to(&[1]);
+
+    assert_eq!((c.isr(), c.at(1).why_offline()), (vec![1], None));
 }
 
 #[test]

@@ -43,7 +43,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     }
 
     /// Takes `copy_anew` back if the better copy has left the ISR first, because nobody else could lead then.
-    pub(super) fn lead_on_if_alone(&self, now: Now) {
+    pub(crate) fn lead_on_if_alone(&self, now: Now) {
         let mut s = self.state.lock();
         let is_untouched = s.copy.unfinished.is_none() && !s.machine.is_repairing();
         let is_usable = s.copy.is_damaged && s.copy.is_usable && is_untouched && !self.dir.is_failed();
@@ -64,6 +64,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             self.submit_yield(now);
         }
 
+        // A suspicion that is noted already would not wake the healing.
+        self.reader.take_suspicions();
         self.reader.suspect(Suspicion::Anywhere);
         tracing::warn!(
             "{}-{} leads on with its damaged log, because no other replica is in sync",
@@ -118,6 +120,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                 }
                 Repair::Reset { .. } => s.copy.unfinished.is_none(),
             };
+            s.copy.is_usable &= is_intact;
             if !is_intact && !s.machine.is_offline() {
                 s.copy.is_damaged = true;
                 self.go_offline(s, &format!("its log could not be cut back: {e}"));

@@ -349,6 +349,8 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                     self.give_up(replica);
                 } else if !is_shared {
                     is_new |= p.removed_in.is_some() && self.shared.write().remove(&replica.id).is_some();
+                    // An only replica gets no ticks.
+                    replica.lead_on_if_alone(now);
                     if replica.is_resetting() {
                         self.resetting.lock().insert(replica.id);
                     }
