@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Of further source tables only truncates are noted, and of those beyond the second limit nothing.
 pub(super) const TABLES_MAX: usize = 1_024;
 const TRUNCATED_TABLES_MAX: usize = 8_192;
+pub(super) const SHAPES_MAX: usize = 4_096;
 const ROW_SHAPES_MAX: usize = 256;
 const FORMER_SHAPES_MAX: usize = 8;
 /// Former shapes leave room for those that the tables have now.
@@ -126,6 +127,15 @@ pub(super) struct AddedColumns {
     at: Stamp,
 }
 
+/// Former shapes that have found no room.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+struct ForgottenShapes {
+    /// The last change with one of them.
+    last: Stamp,
+    /// The first change with the shape that was the newest then.
+    replaced_at: Stamp,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct SourceTable {
@@ -137,9 +147,8 @@ struct SourceTable {
     /// Replaced shapes, oldest first. With a change from a partition that is read late, they may show that a column went and came back.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     former: Vec<Sighting>,
-    /// The newest change when a former shape last found no room. Older changes cannot be compared with all that came before.
     #[serde(skip_serializing_if = "Option::is_none")]
-    forgot_at: Option<Stamp>,
+    forgotten: Option<ForgottenShapes>,
     /// The last change at which a limit may have hidden that a column was dropped.
     #[serde(skip_serializing_if = "Option::is_none")]
     lost_track_at: Option<Stamp>,
@@ -401,16 +410,31 @@ impl SourceTable {
     /// Forgets the oldest of the former shapes, until no more than `room` are left.
     fn limit_former(&mut self, room: usize) {
         let surplus = self.former.len().saturating_sub(room);
-        if surplus == 0 {
-            return;
+        let mut last = self.forgotten.map(|forgotten| forgotten.last);
+        for seen in self.former.drain(..surplus) {
+            keep_later(&mut last, &seen.last);
         }
 
-        self.former.drain(..surplus);
-        self.forgot_at = self.rows.last().map(|newest| newest.last);
+        if surplus > 0
+            && let Some(last) = last
+            && let Some(newest) = self.rows.last()
+        {
+            self.forgotten = Some(ForgottenShapes { last, replaced_at: newest.first });
+        }
+    }
+
+    /// Whether a forgotten shape and this change may show a dropped column that the others do not.
+    fn needs_forgotten(&self, shape: ShapeId, stamp: &Stamp) -> bool {
+        let Some(forgotten) = &self.forgotten else { return false };
+
+        // A shape that was compared before can tell something new only of a column that has been dropped already.
+        let is_compared = || self.rows.iter().chain(&self.former).any(|seen| seen.last_row == Some(shape));
+        let tells_more = || !is_compared() || !self.of_rows.dropped.is_empty();
+        stamp.is_before(&forgotten.last) || (stamp.is_before(&forgotten.replaced_at) && tells_more())
     }
 
     fn see_row(&mut self, shape: ShapeId, stamp: &Stamp) {
-        if self.forgot_at.is_some_and(|at| stamp.is_before(&at)) {
+        if self.needs_forgotten(shape, stamp) {
             keep_later(&mut self.lost_track_at, stamp);
         }
 
@@ -488,12 +512,16 @@ impl SourceHistory {
 
     /// Notes a change, and gives its key the names that the state table's keys have.
     pub fn see(&mut self, change: &SeenChange<'_>, key: &mut KeyBytes) {
+        let has_room_for_shapes = self.shapes.len() < SHAPES_MAX;
         let Some(table) = self.table_mut(change.stamp.source, change.table, TABLES_MAX) else { return };
         if change.is_snapshot {
             keep_later(&mut table.snapshot, change.stamp);
         }
-        if let Some(shape) = change.row.filter(|_| change.has_all_columns) {
-            table.see_row(shape, change.stamp);
+        match change.row {
+            _ if !change.has_all_columns => {}
+            Some(shape) => table.see_row(shape, change.stamp),
+            None if has_room_for_shapes => {}
+            None => keep_later(&mut table.lost_track_at, change.stamp),
         }
 
         table.see_key(&parse_object(key).unwrap_or_default(), change);

@@ -223,8 +223,33 @@ fn a_drop_that_is_read_late_is_noticed_or_else_reported() {
 }
 
 #[test]
+fn a_partition_that_only_lags_behind_the_last_alteration_is_not_reported() {
+    let mut history = grown_table(12);
+    let former_shape = logged(20).time_us.cast_unsigned();
+
+    history.see(&change_with(former_shape, &logged(21)), &mut KeyBytes::new());
+    history.settle();
+    assert!(!is_beyond_limits(&history));
+
+    see_columns(&mut history, &logged(19), 1..2);
+    history.settle();
+    assert!(is_beyond_limits(&history), "a shape that is new");
+}
+
+#[test]
+fn a_shape_that_finds_no_room_is_reported() {
+    let mut history = SourceHistory::default();
+    history.shapes.extend((0..4_096).map(|shape| (shape, Vec::new())));
+
+    history.see(&SeenChange { row: None, ..change_with(NARROW, &logged(0)) }, &mut KeyBytes::new());
+
+    assert!(is_beyond_limits(&history));
+}
+
+#[test]
 fn the_status_tells_of_forgotten_columns_until_a_snapshot_comes() {
-    let mut saved = StateCheckpoint { history: grown_table(12), ..StateCheckpoint::default() };
+    let mut saved = StateCheckpoint::default();
+    saved.history = grown_table(12);
     let is_told = |saved: &StateCheckpoint| {
         saved.notes(&StateConfig::default()).hints.iter().any(|hint| hint.contains("changed more often"))
     };

@@ -126,8 +126,8 @@ impl StateCheckpoint {
         for table in self.history.tables_beyond_limits().take(TABLES_NAMED) {
             let table = if table.is_empty() { "the source table" } else { table };
             hints.push(format!(
-                "the columns of {table} have changed more often than a state table remembers. If one was dropped and added \
-                 again, older rows may still have values in it: take a new snapshot"
+                "the columns of {table} have changed more often than a state table remembers. If one was dropped, older \
+                 rows may still have values in it: take a new snapshot"
             ));
         }
         if self.history.is_full() {

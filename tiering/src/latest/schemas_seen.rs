@@ -2,7 +2,7 @@
 //!
 //! Invariant: its size is bounded although each row may have a schema of its own, as flattened documents do.
 
-use super::history::{NAME_BYTES_MAX, ShapeId, SourceHistory};
+use super::history::{NAME_BYTES_MAX, SHAPES_MAX, ShapeId, SourceHistory};
 use super::stable_hash;
 use crate::columns::observed::UsedSchema;
 use crate::columns::{COLUMNS_MAX, COLUMNS_USUAL};
@@ -11,7 +11,6 @@ use schemas::types::{Type, TypeId, Types};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const SHAPES_MAX: usize = 4_096;
 const RECENT_MAX: usize = 16;
 
 struct RecentSchema {
