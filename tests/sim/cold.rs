@@ -8,6 +8,11 @@ fn seeds_hold_all_rules() {
 }
 
 #[test]
+fn a_truncation_keeps_the_producers_of_released_damage() {
+    COLD.hold_all_rules_at(743_344_457);
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     COLD.repeat(60);
 }

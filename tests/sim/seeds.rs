@@ -138,6 +138,12 @@ impl Simulation {
         )
     }
 
+    /// Panics if a seed that once failed breaks a rule.
+    pub fn hold_all_rules_at(&self, seed: u64) {
+        let (result, _) = self.run_with(None, seed, 60, false);
+        assert!(result.is_ok(), "{}", self.explain(seed, 60));
+    }
+
     /// Panics unless so many seeds, or those that the command names, break no rule.
     pub fn hold_all_rules(&'static self, seeds: u64) {
         let (from, n) = (setting("SIM_FROM", 1), setting("SIM_SEEDS", seeds));

@@ -188,12 +188,23 @@ pub(super) fn behind_lake(in_lake: i64, end: i64) -> String {
 pub(super) struct Replayed {
     producers: Option<Producers>,
     aborted: Aborted,
+    /// The state at the log start, if it is known. It stands in for damaged batches below that.
+    at_log_start: Option<Producers>,
     now_ms: i64,
 }
 
 impl Replayed {
     pub fn new(now: Now) -> Replayed {
-        Replayed { producers: Some(Producers::default()), aborted: Aborted::default(), now_ms: now.mono_ms }
+        Replayed {
+            producers: Some(Producers::default()),
+            aborted: Aborted::default(),
+            at_log_start: None,
+            now_ms: now.mono_ms,
+        }
+    }
+
+    pub fn knowing(self, at_log_start: Producers) -> Replayed {
+        Replayed { at_log_start: Some(at_log_start), ..self }
     }
 
     pub fn take(&mut self, r: Replay<'_>) {
@@ -206,7 +217,10 @@ impl Replayed {
                 self.producers = Producers::decode(state, self.now_ms).map(|(p, _)| p.before(i64::MAX));
             }
             // A transaction that is really open begins again with its next batch. One that is not would stall consumers.
-            Replay::Skipped => self.producers = self.producers.as_ref().map(|p| p.before(i64::MAX)),
+            Replay::Skipped => {
+                let known = self.at_log_start.as_ref().or(self.producers.as_ref());
+                self.producers = known.map(|p| p.before(i64::MAX));
+            }
             Replay::Batch(h, batch) => {
                 let Some(p) = &mut self.producers else { return };
                 // Use the current time, because neither a client's timestamp nor a wall clock jump may expire the producer.

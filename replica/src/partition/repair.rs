@@ -147,7 +147,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
 
     fn cut(&self, s: &mut MutexGuard<'_, State<D, W>>, now: Now, to: i64) -> Result<(), LogError> {
         let Some(plan) = s.log.plan_truncation(to)? else { return Ok(()) };
-        let (mut replayed, keep) = (Replayed::new(now), self.keep_released_producers(s));
+        let mut replayed = Replayed::new(now).knowing(s.machine.producers.before(s.log.log_start()));
+        let keep = self.keep_released_producers(s);
         let set_aside = self.before_loss(s, LogLoss::Truncation { to });
         let done = MutexGuard::unlocked(s, || {
             keep()?;
