@@ -95,6 +95,11 @@ fn seeds_hold_all_rules() {
 }
 
 #[test]
+fn a_damaged_leader_that_is_left_alone_heals() {
+    CLUSTER.hold_all_rules_at(964_531_062);
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     CLUSTER.repeat(60);
 }
