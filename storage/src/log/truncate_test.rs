@@ -68,6 +68,31 @@ fn damage_fails_a_cut_only_if_it_lies_above_the_log_start() {
     }
 }
 
+/// Skipping the damage here would forget its producers in silence. An offline log is copied from the leader, with them.
+#[test]
+fn a_start_after_a_cut_past_damage_has_the_saved_producers_or_is_offline() {
+    use std::os::unix::fs::FileExt;
+    let mut r = Rig::new();
+    for i in 0..3 {
+        r.append(2, i);
+    }
+    r.log.advance_start(2);
+    let longer = r.checkpoint();
+
+    let file = std::fs::File::options().write(true).open(r.folder().join(&r.log_files()[0])).unwrap();
+    file.write_all_at(b"damage", 100).unwrap();
+    assert_eq!(r.truncate(4), 4);
+
+    let found = r.try_reopen(Some(&longer));
+    assert!(matches!(found, Err(LogError::Offline(_))), "{found:?}");
+
+    r.log.note_base_producers(Bytes::from_static(&[0, 2]));
+    r.upkeep();
+    r.reopen(Some(&longer));
+    assert_eq!(r.producers, [0, 2]);
+    assert_eq!(r.log.end(), 4);
+}
+
 #[test]
 fn cuts_upon_cuts() {
     let mut r = rig();
