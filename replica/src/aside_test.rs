@@ -203,6 +203,16 @@ fn a_leader_that_wanted_a_better_copy_leads_on_when_it_becomes_the_only_replica(
 }
 
 #[test]
+fn a_leader_that_became_the_only_replica_after_the_healing_looked_keeps_its_log() {
+    let mut c = Cluster::new();
+    c.move_to(&[1]);
+    let is_given_up = c.at(1).copy_anew("a bit has flipped");
+
+    assert_eq!(c.at(1).why_offline(), None);
+    assert!(!is_given_up);
+}
+
+#[test]
 fn a_leader_that_is_left_alone_stays_offline_if_its_log_has_failed_since() {
     let mut c = damaged_leader_left_alone();
     c.at(1).set_damaged("it ends before its table");

@@ -22,16 +22,22 @@ use storage::{Disk, LogError};
 impl<D: Disk, W: Wake> Partition<D, W> {
     /// Takes the replica offline, unless it already is. Once it follows a leader from outside the ISR, it copies the log afresh.
     pub fn set_damaged(&self, why: &str) {
-        self.give_up_log(why, false);
+        self.give_up_log(self.state.lock(), why, false);
     }
 
     /// As `set_damaged`, for a log that could serve on, but for which another member of the ISR has a better copy.
-    pub fn copy_anew(&self, why: &str) {
-        self.give_up_log(why, true);
+    /// Returns false, and keeps the log, if that member has left since the caller looked.
+    pub fn copy_anew(&self, why: &str) -> bool {
+        let s = self.state.lock();
+        if s.machine.leads_without_members() {
+            return false;
+        }
+
+        self.give_up_log(s, why, true);
+        true
     }
 
-    fn give_up_log(&self, why: &str, is_usable: bool) {
-        let mut s = self.state.lock();
+    fn give_up_log(&self, mut s: MutexGuard<'_, State<D, W>>, why: &str, is_usable: bool) {
         if s.machine.is_offline() {
             s.copy.is_usable &= is_usable;
         } else {

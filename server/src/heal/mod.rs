@@ -163,10 +163,12 @@ async fn heal(broker: &Arc<Broker>, cold: &ColdTables, p: &Arc<Replica>, d: Dama
                 return step;
             }
             Step::CopyAnew => {
+                let why = format!("{what}, so the log is copied anew from a sound replica: check that disk");
+                if !p.copy_anew(&why) {
+                    return Step::Wait;
+                }
+
                 LOG_DAMAGE.counter(&["copied"]).increment(1);
-                p.copy_anew(&format!(
-                    "{what}, so the log is copied anew from a sound replica: check that disk"
-                ));
                 return step;
             }
             Step::GiveUp => {

@@ -202,7 +202,8 @@ impl Process {
                     {
                         w.strike(Fault::HoldCommands, machine_of(leader), w.within(0, 3 * SECOND));
                     }
-                    return replica.copy_anew("a bit has flipped");
+                    replica.copy_anew("a bit has flipped");
+                    return;
                 }
                 Step::GiveUp
                     if !is_unfit
