@@ -115,11 +115,18 @@ const CRASHES: [(&str, &[&str]); 4] = [
     ("a cluster that changes: every change once", &["--changes", "1"]),
 ];
 
-fn clippy() -> Job {
+/// Clippy was the compiler of a whole gate's build, so cargo only has to show its warnings again.
+fn warnings_of_build() -> Result<(), String> {
+    process::check(Command::new("cargo").args(programs::BUILD).env("CARGO_BUILD_WARNINGS", "deny"))
+}
+
+/// Checks what `warnings_of_build` has not: in a whole gate, that is only the micro benchmarks.
+fn clippy(gate: &Gate) -> Job {
+    let packages = if gate.only().is_empty() { "--package=lipno-benches" } else { "--workspace" };
     let mut command = process::in_idle_time("cargo");
     command.args([
         "clippy",
-        "--workspace",
+        packages,
         "--all-targets",
         "--all-features",
         "--locked",
@@ -156,6 +163,9 @@ fn usual_parts(gate: &Gate, tools: Tools) {
     std::thread::scope(|s| {
         let building_sql = s.spawn(|| build_sql(gate));
         let (mut waiting, computing) = build(gate);
+        if gate.only().is_empty() {
+            gate.step("warnings of the build", &["clippy-driver"], |_| warnings_of_build());
+        }
         gate.step("generated code is up to date", &["rustfmt"], |_| generated::run(true));
         let crashes = CRASHES.map(|(name, args)| Job {
             name: name.into(),
@@ -166,7 +176,7 @@ fn usual_parts(gate: &Gate, tools: Tools) {
         waiting.splice(waiting.len().min(1)..waiting.len().min(1), crashes);
         let testing = s.spawn(|| gate.jobs(2, waiting));
         let of_sql = building_sql.join().unwrap_or_else(|panic| resume_unwind(panic));
-        s.spawn(|| gate.jobs(1, computing.into_iter().chain(of_sql).chain([clippy()]).collect()));
+        s.spawn(|| gate.jobs(1, computing.into_iter().chain(of_sql).chain([clippy(gate)]).collect()));
         testing.join().unwrap_or_else(|panic| resume_unwind(panic));
         gate.step("real clients", &["python3"], |step| real_clients(step, tools));
     });

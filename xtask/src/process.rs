@@ -46,7 +46,7 @@ static IS_FOR_ONE_RUN: AtomicBool = AtomicBool::new(false);
 
 /// From now on, cargo builds our crates in the way that is fastest from nothing. It keeps nothing for an incremental build and no
 /// debug information, and compiles few parts, because each part optimises its own copy of the generic functions.
-/// Unit tests that compute little are not optimised at all.
+/// Unit tests that compute little are not optimised at all, and clippy is the compiler.
 pub fn build_for_one_run() {
     IS_FOR_ONE_RUN.store(true, Ordering::Relaxed);
 }

@@ -6,6 +6,8 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
+/// Cargo's arguments for all programs and tests.
+pub const BUILD: [&str; 5] = ["build", "--workspace", "--bins", "--tests", "--locked"];
 /// The jobs' names begin with this.
 const PREFIX: &str = "tests: ";
 /// Programs in which no test has a time limit, so that they cannot fail for lack of processor time.
@@ -33,9 +35,9 @@ fn program(message: &Value) -> Option<(String, &Path, &str)> {
 
 /// Returns the programs that wait, the longest first, and those that only compute, in the idle scheduling class.
 pub fn build() -> Result<(Vec<Job>, Vec<Job>), String> {
-    let args =
-        ["build", "--workspace", "--bins", "--tests", "--locked", "--message-format=json-render-diagnostics"];
-    let messages = process::output("cargo", &args)?;
+    let messages = process::output_of(
+        Command::new("cargo").args(BUILD).arg("--message-format=json-render-diagnostics"),
+    )?;
     let messages: Vec<Value> = messages
         .lines()
         .map(serde_json::from_str)
