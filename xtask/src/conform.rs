@@ -58,6 +58,8 @@ pub fn environment(name: &str, python: &str, requirements: PathBuf) -> Result<Pa
         check(Command::new(python).args(["-m", "venv"]).arg(dir))?;
         let mut pip = Command::new(dir.join("bin/python"));
         pip.args(["-m", "pip", "install", "--quiet", "--no-deps", "--disable-pip-version-check"]);
+        // Most modules are never imported, and Python compiles the others at their first use.
+        pip.arg("--no-compile");
         check(pip.arg("--requirement").arg(&requirements))
     })?;
     Ok(dir.join("bin/python"))
