@@ -267,7 +267,17 @@ fn walk(s: &Secured, watch: &Watch, logins: &[(&str, String)]) -> (Figures, BTre
 }
 
 #[test]
-fn no_request_to_any_route_takes_the_broker_down() {
+fn no_request_with_few_rights_takes_the_broker_down() {
+    walk_as(|who| ["no login", "a prefix"].contains(&who));
+}
+
+#[test]
+#[ignore = "a minute or two"]
+fn no_request_of_anybody_takes_the_broker_down() {
+    walk_as(|_| true);
+}
+
+fn walk_as(is_chosen: impl Fn(&str) -> bool) {
     let sets = ["http.login.required=true", "queued.max.request.bytes=268435456", "num.network.threads=2"];
     let mut s = Secured::planned(&[&sets[..], &WITH_LAKE].concat());
     s.spec = s.spec.clone().env(lipno::allocator::OPTIONS_VARIABLE, lipno::allocator::FOR_LIMITED_BROKER);
@@ -278,12 +288,13 @@ fn no_request_to_any_route_takes_the_broker_down() {
     long_series(&mut s.admin(), 2);
     s.admin().create_topic("neighbour", 1, &[("lake.mode", "off")]).unwrap();
     let admin = crate::http::basic("admin", &password_of("admin"));
-    let logins = [
+    let mut logins = vec![
         ("no login", String::new()),
         ("no rights", user(&s, "nobody")),
         ("a prefix", shop),
         ("all rights", admin),
     ];
+    logins.retain(|(who, _)| is_chosen(who));
 
     let (alone, before) = (neighbour(&s, |count| count == 100), watch.bytes("RssAnon:"));
     let (began, time) = (now(), watch.processor_time());

@@ -22,7 +22,8 @@ pub fn steps(gate: &Gate) {
     });
     gate.step("release: bounds", &[], |_| {
         conform::build()?;
-        check_chosen_tests(&mut ignored_tests(&["--test", "bounds"]))
+        check_chosen_tests(&mut ignored_tests(&["--test", "bounds"]))?;
+        check_chosen_tests(&mut ignored_tests(&["--test", "security", "http_walk"]))
     });
     gate.step("release: histories find planted bugs", &[], |_| crash::run(&["--wrong".into()]));
     gate.step("release: cold reads", &["python3"], |_| conform::run(&["--cold".into()]));

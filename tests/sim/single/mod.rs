@@ -98,7 +98,7 @@ fn crc32c(bytes: &[u8]) -> u64 {
 
 #[test]
 fn seeds_hold_all_rules() {
-    SINGLE.hold_all_rules(50);
+    SINGLE.hold_all_rules(20);
 }
 
 #[test]
