@@ -37,6 +37,7 @@ NOT_FOR_DUCKDB = "truncate(50, price)"
 
 
 @pytest.mark.case("lake arranged: the console lists partitions and what waits")
+@pytest.mark.release
 @pytest.mark.needs(*NEEDS)
 def test_in_console(context: Context) -> None:
     with own_broker(context, AT_ONCE) as broker, browser(context) as b:

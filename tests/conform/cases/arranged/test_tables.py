@@ -95,6 +95,7 @@ def check_pruning(sent: list[Row], ids_where: Callable[[str], list[int]], stamp:
 
 
 @pytest.mark.case("lake arranged: DuckDB and PyIceberg and lipno-sql prune rightly by every transform in one table")
+@pytest.mark.release
 @pytest.mark.limit(300)
 def test_pruning(context: Context) -> None:
     with sql.sql_broker(context, "lake.commit.interval.ms=100", AT_ONCE) as b:
@@ -268,6 +269,7 @@ def test_after_rebuild(context: Context) -> None:
 
 
 @pytest.mark.case("lake arranged: cold reads and live and state tables and Glue go on after a restore from S3")
+@pytest.mark.release
 @pytest.mark.needs("minio")
 @pytest.mark.limit(240)
 def test_other_features(context: Context) -> None:

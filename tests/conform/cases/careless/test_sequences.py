@@ -120,6 +120,7 @@ def test_sequences(context: Context) -> None:
 
 
 @pytest.mark.case("careless: no sequence of mistakes with mirrors mixes or loses records")
+@pytest.mark.soak
 @pytest.mark.needs("minio")
 @pytest.mark.limit(600, full=1800)
 def test_mirrors(context: Context) -> None:

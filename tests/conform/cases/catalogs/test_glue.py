@@ -55,6 +55,7 @@ def test_follows(context: Context) -> None:
 
 
 @pytest.mark.case("glue: other people's tables, commits and notes")
+@pytest.mark.release
 @pytest.mark.needs("minio")
 @pytest.mark.limit(180)
 def test_others(context: Context) -> None:
@@ -86,6 +87,7 @@ def test_others(context: Context) -> None:
 
 
 @pytest.mark.case("glue: brokers whose configs differ are named")
+@pytest.mark.release
 @pytest.mark.needs("minio")
 @pytest.mark.limit(180)
 def test_differing(context: Context) -> None:
@@ -117,6 +119,7 @@ def test_differing(context: Context) -> None:
 
 
 @pytest.mark.case("glue: a stale entry stays readable, and no sweep runs without an answer")
+@pytest.mark.release
 @pytest.mark.needs("minio")
 @pytest.mark.limit(180)
 def test_stale(context: Context) -> None:
@@ -271,6 +274,7 @@ def lacking(glue: Glue, port: int) -> list[str]:
 
 
 @pytest.mark.case("glue: owners are killed, and no entry goes back or loses a file")
+@pytest.mark.soak
 @pytest.mark.needs("minio")
 @pytest.mark.limit(300, full=3_600)
 def test_killed(context: Context) -> None:

@@ -17,6 +17,7 @@ from cases.support.variants import JVM_ENGINES, variant
 
 
 @pytest.mark.case("rest catalog that takes {way}: a stale entry stays readable, and no file goes")
+@pytest.mark.release
 @pytest.mark.needs("minio", "java")
 @pytest.mark.limit(180)
 @pytest.mark.parametrize("way", [variant(way, full=way == "overwrites") for way in WAYS])

@@ -162,6 +162,7 @@ def test_figures(context: Context, folder: str) -> None:
 
 
 @pytest.mark.case("balancing: a dead broker's replicas are made again, once balancing is on")
+@pytest.mark.release
 @pytest.mark.limit(240)
 def test_dead_broker(context: Context) -> None:
     with Cluster(context.binary, context.work, [*SETTINGS, "cluster.rebalance=off", "cluster.rebalance.dead.ms=3000"]) as cluster:

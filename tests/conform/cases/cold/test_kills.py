@@ -94,9 +94,10 @@ def failing_lake(context: Context, on: str) -> Iterator[FailingLake]:
 
 
 @pytest.mark.case("cold: kills beside a store that fails and then a restore, {on}")
+@pytest.mark.soak
 @pytest.mark.needs("minio", hosts.NEEDS)
 @pytest.mark.limit(400 + 5 * KILLS, full=3_600)
-@pytest.mark.parametrize("on", ["S3", *clouds.variants(pytest.mark.soak)])
+@pytest.mark.parametrize("on", ["S3", *clouds.variants()])
 def test_kills(context: Context, on: str) -> None:
     hosts.enter()
     hosts.ip("link set lo up\n")

@@ -32,6 +32,7 @@ def seeds(context, on, kill=False):
 
 
 @pytest.mark.case("lake random: each column has what was sent, folder")
+@pytest.mark.soak
 @pytest.mark.limit(240, full=1_800)
 def test_on_folder(context):
     seeds(context, "folder")

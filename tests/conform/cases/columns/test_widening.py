@@ -95,6 +95,7 @@ def widened(context, on):
 
 
 @pytest.mark.case("lake widening: right at every moment under load, killed at every named step, folder")
+@pytest.mark.release
 @pytest.mark.limit(300, full=1_800)
 def test_on_folder(context):
     widened(context, "folder")

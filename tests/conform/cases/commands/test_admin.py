@@ -150,6 +150,7 @@ def access(admin: Both) -> None:
 
 
 @pytest.mark.case("commands: agree with Kafka's tools on three brokers with logins")
+@pytest.mark.release
 @pytest.mark.needs("java", "openssl")
 @pytest.mark.limit(240)
 def test_beside_tools(context: Context) -> None:

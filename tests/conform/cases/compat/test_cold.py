@@ -22,6 +22,7 @@ from cases.support.context import Context
 from cases.support.latest import apply, state
 from cases.support.schemas import expect, record, register, select
 from cases.support.topics import alter, send, wait_for_lake
+from cases.support.variants import variant
 
 WITHOUT_REPAIR = ("b4b8c98a",)
 WITHOUT_MERGING = (*WITHOUT_REPAIR, "64d66610")
@@ -162,13 +163,15 @@ def check_restored(broker: Restored) -> None:
 
 
 IS_RESTORED = {"go on": False, "come back from its saves": True}
+# The gate has the oldest archive, and those with every feature.
+NAMES = [variant(name, release=name in WITHOUT_ERASURE and name not in WITHOUT_REPAIR) for name in compat.WITH_SAVES]
 
 
 @pytest.mark.case("compat: the cold, arranged and state tables and schemas of {name} {how}")
 @pytest.mark.needs(*compat.NEEDS)
 @pytest.mark.limit(180)
 @pytest.mark.parametrize("how", IS_RESTORED)
-@pytest.mark.parametrize("name", compat.WITH_SAVES)
+@pytest.mark.parametrize("name", NAMES)
 def test_tables(context: Context, name: str, how: str) -> None:
     is_restored = IS_RESTORED[how]
     with started(context, name, is_restored) as broker:
@@ -202,7 +205,7 @@ def test_tables(context: Context, name: str, how: str) -> None:
 @pytest.mark.needs(*compat.NEEDS)
 @pytest.mark.limit(180)
 @pytest.mark.parametrize("how", IS_RESTORED)
-@pytest.mark.parametrize("name", compat.WITH_SAVES)
+@pytest.mark.parametrize("name", NAMES)
 def test_views(context: Context, name: str, how: str) -> None:
     is_restored = IS_RESTORED[how]
     sql.use_sql(context)

@@ -262,6 +262,7 @@ def import_of_a_folder(context: Context, c: Console, broker: Broker, drop: Path)
 
 
 @pytest.mark.case("console: mirrors show their topics, and why one has stopped")
+@pytest.mark.release
 @pytest.mark.needs(*NEEDS)
 def test_mirrors(context: Context) -> None:
     settings = [*SETTINGS, "mirror.sync.interval.ms=200"]
@@ -286,6 +287,7 @@ def test_mirrors(context: Context) -> None:
 
 
 @pytest.mark.case("console: erasures show their receipts")
+@pytest.mark.release
 @pytest.mark.needs(*NEEDS)
 def test_erasures(context: Context) -> None:
     with Broker(context.binary, context.work / "broker", SETTINGS) as broker, browser(context) as b:
@@ -307,6 +309,7 @@ def test_erasures(context: Context) -> None:
 
 
 @pytest.mark.case("console: a dropped file becomes a table; cold and state and partitioned tables are created")
+@pytest.mark.release
 @pytest.mark.needs(*NEEDS)
 @pytest.mark.limit(300)
 def test_new_tables(context: Context) -> None:

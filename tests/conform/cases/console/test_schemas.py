@@ -150,6 +150,7 @@ def changing(c: Console, api: Api) -> None:
 
 
 @pytest.mark.case("registry: the console shows subjects and versions and differences and decodes a message")
+@pytest.mark.release
 @pytest.mark.needs(*NEEDS)
 @pytest.mark.limit(300)
 def test_pages(context: Context, broker: Broker) -> None:

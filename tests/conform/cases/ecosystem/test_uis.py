@@ -94,6 +94,7 @@ def test_kafbat(context):
 
 
 @pytest.mark.case("uis: AKHQ's pages and forms")
+@pytest.mark.release
 @pytest.mark.needs("java")
 def test_akhq(context):
     with cluster(context) as broker:

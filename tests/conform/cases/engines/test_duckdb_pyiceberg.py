@@ -44,6 +44,7 @@ def test_corpora(context, corpora):
 
 
 @pytest.mark.case("engines: the same on S3, with large values and a table per codec")
+@pytest.mark.release
 def test_on_s3(context, moto):
     # Engines find only what lies under the very name that the metadata has.
     prefix = "ring/~me/düne 100%"

@@ -205,6 +205,7 @@ def test_manual(context: Context) -> None:
 
 
 @pytest.mark.case("erase: works on the data of b4b8c98a")
+@pytest.mark.release
 @pytest.mark.needs(*compat.NEEDS)
 @pytest.mark.limit(240)
 def test_released_data(context: Context) -> None:

@@ -165,7 +165,7 @@ def journal_has(at: Site, mark: bytes) -> bool:
 
 @pytest.mark.case("erase: the mark goes from every place, {where}")
 @pytest.mark.limit(400)
-@pytest.mark.parametrize("where", ["one broker and a folder", variant("three brokers and MinIO", needs=["minio"])])
+@pytest.mark.parametrize("where", ["one broker and a folder", variant("three brokers and MinIO", needs=["minio"], release=True)])
 def test_everywhere(context: Context, where: str) -> None:
     mark = new_mark()
     is_three = where.startswith("three")

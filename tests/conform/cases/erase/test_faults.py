@@ -289,6 +289,7 @@ def test_mirror(context: Context) -> None:
 
 
 @pytest.mark.case("erase: more records than one erasure can note need another, {kind}")
+@pytest.mark.release
 @pytest.mark.limit(400)
 @pytest.mark.parametrize("kind", ["in a table without their bytes", variant("in a mirrored topic", full=True)])
 def test_partial(context: Context, kind: str) -> None:
@@ -327,6 +328,7 @@ def test_partial(context: Context, kind: str) -> None:
 
 
 @pytest.mark.case("erase: {catalog} names the new version before the old files go")
+@pytest.mark.release
 @pytest.mark.limit(240)
 @pytest.mark.parametrize("catalog", [variant("Glue", needs=["minio"]), variant("a REST catalog", needs=["minio", "java"])])
 def test_outer_catalogs(context: Context, catalog: str) -> None:

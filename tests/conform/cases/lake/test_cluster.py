@@ -134,6 +134,7 @@ def test_kills_on_private_folder(context):
 
 
 @pytest.mark.case("lake cluster: killed at every named step, S3")
+@pytest.mark.soak
 @campaign_limit
 def test_kills_on_s3(context):
     campaign(context, "S3", 3)

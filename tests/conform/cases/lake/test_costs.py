@@ -172,6 +172,7 @@ def test_random_activity(context: Context) -> None:
 
 
 @pytest.mark.case("lake costs: a search by time opens few of the shared files")
+@pytest.mark.release
 @pytest.mark.needs("minio")
 def test_search_by_time(context: Context, store: CountingProxy) -> None:
     with Broker(context.binary, context.work / "broker", [*store.settings, *QUICK, NO_UPKEEP]) as broker:
@@ -221,6 +222,7 @@ def test_search_after_wrong_clock(context: Context) -> None:
 
 
 @pytest.mark.case("lake costs: DuckDB, PyIceberg, a restart and a restore read compressed metadata")
+@pytest.mark.release
 @pytest.mark.needs("minio")
 def test_compressed_metadata(context: Context, store: CountingProxy) -> None:
     with Broker(context.binary, context.work / "broker", [*store.settings, *QUICK, NO_UPKEEP]) as broker:

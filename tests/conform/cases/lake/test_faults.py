@@ -18,7 +18,7 @@ from cases.support.topics import create, delete, own_broker, send, wait_for_lake
 
 @pytest.mark.case("lake faults: killed at every named step, {on}")
 @pytest.mark.limit(240, full=1_800)
-@pytest.mark.parametrize("on", ["folder", "S3", *clouds.variants(pytest.mark.soak)])
+@pytest.mark.parametrize("on", ["folder", pytest.param("S3", marks=pytest.mark.soak), *clouds.variants(pytest.mark.soak)])
 def test_kills(context, on, cloud):
     rounds = 25 if context.full else 2
     r = random.Random(context.seed(7))
@@ -74,6 +74,7 @@ def test_store_fails(context, on, cloud):
 
 
 @pytest.mark.case("lake faults: a store that is away under load: nobody notices, the backlog drains, nothing is twice")
+@pytest.mark.release
 @pytest.mark.limit(240, full=3_600)
 def test_outage(context):
     with world(context, "S3", seed=5, faults=True) as (broker, proxy):
@@ -107,6 +108,7 @@ def test_outage(context):
 
 
 @pytest.mark.case("lake faults: a topic is dropped while the store removes nothing, and the broker dies, {on}")
+@pytest.mark.release
 @pytest.mark.limit(240)
 @pytest.mark.parametrize("on", ["S3", *clouds.variants(pytest.mark.full)])
 def test_dropped(context, on, cloud):

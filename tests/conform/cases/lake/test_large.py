@@ -46,6 +46,7 @@ def test_pieces(context: Context) -> None:
 
 
 @pytest.mark.case("lake: a new table's backlog begins with one piece, so that threads can share the rest")
+@pytest.mark.release
 def test_first_piece(context: Context) -> None:
     with own_broker(context, "lake.convert.threads=3", "lake.upkeep.interval.ms=3600000") as broker:
         create(broker.bootstrap, "t", lake_mode="off")
@@ -63,6 +64,7 @@ def test_first_piece(context: Context) -> None:
 
 
 @pytest.mark.case("lake: readers of changes and consumers get all rows of a table with large manifests")
+@pytest.mark.release
 def test_large_manifests(context: Context) -> None:
     with Broker(context.binary, context.work / "broker", [*QUICK, "lake.upkeep.interval.ms=3600000"]) as broker:
         history = {"lake_snapshot_retention_ms": 1_000, "lake_snapshots_min": 2, "lake_snapshot_hourly_days": 0}

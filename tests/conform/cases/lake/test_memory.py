@@ -18,6 +18,7 @@ KEPT_BYTES_MAX = 24 << 20
 
 
 @pytest.mark.case("lake costs: a broker that is never calm returns the memory of its conversions")
+@pytest.mark.release
 def test_memory_returns(context: Context) -> None:
     values = [json.dumps({"n": n, "text": os.urandom(500).hex()}).encode() for n in range(20_000)]
     topics = [f"t{n}" for n in range(TOPICS)]

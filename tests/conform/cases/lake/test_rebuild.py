@@ -112,6 +112,7 @@ def test_killed(context):
 
 
 @stores.case("lake rebuild: it ends although a commit of new rows is always under way", pytest.mark.full, s3_needs=())
+@pytest.mark.release
 @pytest.mark.limit(300)
 def test_overtaken(context: Context, on: str, cloud: CloudStore | None) -> None:
     passes = []

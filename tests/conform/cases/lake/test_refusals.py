@@ -119,6 +119,7 @@ class Failing:
 
 
 @stores.case("refusals: a job that keeps failing leaves no files", pytest.mark.full)
+@pytest.mark.release
 @pytest.mark.limit(240)
 def test_no_piles(context: Context, on: str) -> None:
     failing = Failing()

@@ -195,6 +195,7 @@ def compare(context: Context, name: str, setup: Setup, tls: ssl.SSLContext | Non
 
 
 @pytest.mark.case("aws: keys and hosts are those of boto3, unless a setup has another identity that works")
+@pytest.mark.release
 @pytest.mark.limit(240)
 def test_as_boto3(context: Context) -> None:
     setups = SETUPS | (MORE_SETUPS if context.full else {})

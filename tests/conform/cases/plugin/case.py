@@ -17,7 +17,7 @@ class Case:
     limit: int
     full_limit: int
     full: bool
-    soak: bool
+    is_left_out_of_gate: bool
     alone: bool
     cold_reads: bool
     reads_corpora: bool
@@ -39,7 +39,7 @@ class Case:
             limit=limit.args[0],
             full_limit=limit.kwargs.get("full", 3 * limit.args[0]),
             full="full" in markers,
-            soak="soak" in markers,
+            is_left_out_of_gate="soak" in markers or "release" in markers,
             alone="alone" in markers or ("alone_if_full" in markers and test.config.option.full),
             cold_reads="cold_reads" in markers,
             reads_corpora="corpora" in test.fixturenames,

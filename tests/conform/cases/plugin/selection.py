@@ -44,7 +44,7 @@ def is_chosen(case: Case, options: Namespace) -> bool:
         return False
     if options.clients_table:
         return table.is_in(case.name)
-    if case.soak and not options.only:
+    if case.is_left_out_of_gate and not (options.only or options.cold):
         return bool(options.full)
     return options.full or not case.full
 

@@ -184,6 +184,7 @@ def edit_in_console(console: Console, lipno: Lipno) -> None:
 
 
 @pytest.mark.case("quotas: the console adds, changes and removes them")
+@pytest.mark.release
 @pytest.mark.needs(*NEEDS)
 def test_console(context: Context, broker: Broker) -> None:
     with browser(context) as chromium:

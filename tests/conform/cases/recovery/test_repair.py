@@ -367,6 +367,7 @@ def test_deleted_topic(context: Context) -> None:
 
 
 @stores.case("repair: through each of three brokers in {on}", pytest.mark.full)
+@pytest.mark.release
 @pytest.mark.limit(240)
 def test_three_brokers(context: Context, store: stores.Store) -> None:
     context.allow_lost_connections()

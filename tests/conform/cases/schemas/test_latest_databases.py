@@ -138,6 +138,7 @@ def follow_debezium(context: Context, broker: Broker, dialect: Dialect, jars: st
 
 
 @pytest.mark.case("latest: equals PostgreSQL under random changes and kills")
+@pytest.mark.soak
 @pytest.mark.needs("java", "postgres")
 @pytest.mark.limit(400, full=1500)
 def test_postgres(context: Context) -> None:

@@ -94,6 +94,7 @@ def check_queries(connection: sql.Connection, model: Model) -> None:
 
 
 @pytest.mark.case("latest: merge-on-read gives the same rows before and after deletes are folded in")
+@pytest.mark.release
 @pytest.mark.limit(300)
 def test_merging(context: Context) -> None:
     with sql.sql_broker(context, *FAST) as b:

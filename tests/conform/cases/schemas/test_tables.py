@@ -222,6 +222,7 @@ def test_away(context: Context) -> None:
 
 
 @pytest.mark.case("schemas: a rebuild finds a deleted schema in any of many files")
+@pytest.mark.release
 @pytest.mark.limit(180)
 def test_deleted(context: Context) -> None:
     with one_broker(context, "lake.commit.interval.ms=100") as b:
@@ -297,6 +298,7 @@ def test_long_away(context: Context) -> None:
 
 
 @pytest.mark.case("schemas: Glue's format and three brokers with a lake in S3")
+@pytest.mark.release
 @pytest.mark.limit(240)
 def test_in_s3(context: Context, moto: s3.Moto) -> None:
     glue = Glue(moto.port)

@@ -112,6 +112,7 @@ def working(s: Secured, issuer: Issuer) -> Iterator[Work]:
 
 
 @pytest.mark.case("tokens: clients go on through short tokens and new keys")
+@pytest.mark.release
 @pytest.mark.needs("openssl", "node", "java", "go")
 @pytest.mark.limit(240)
 def test_clients(context: Context) -> None:

@@ -164,6 +164,7 @@ def search(o: Operator) -> None:
 
 
 @pytest.mark.case("secured tools: lipno secure with kafka-configs and kafka-acls")
+@pytest.mark.release
 @pytest.mark.needs("openssl", "java")
 @pytest.mark.limit(240)
 def test_first_hour(context: Context) -> None:

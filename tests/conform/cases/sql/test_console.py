@@ -69,6 +69,7 @@ def table_pages(c: Console, broker: Broker) -> None:
 
 
 @pytest.mark.case("sql: the console's page has a result and a chart and CSV")
+@pytest.mark.release
 @pytest.mark.needs(*NEEDS)
 @pytest.mark.limit(300)
 def test_page(context: Context) -> None:

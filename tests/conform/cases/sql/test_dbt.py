@@ -104,6 +104,7 @@ def check_docs(dbt: Dbt) -> None:
 
 
 @pytest.mark.case("sql: dbt builds a mart twice while it is read")
+@pytest.mark.release
 @pytest.mark.limit(300)
 def test_builds(context: Context) -> None:
     with sql_broker(context, QUICK) as broker, connect(port_of(broker)) as connection:

@@ -187,6 +187,7 @@ def test_drivers_on_libpq(context: Context, both: tuple[Connection, Connection])
 
 
 @pytest.mark.case("sql: pgjdbc and psqlodbc and pgx get what they get from PostgreSQL")
+@pytest.mark.release
 @pytest.mark.needs("postgres", "java", "go")
 @pytest.mark.limit(300)
 def test_other_drivers(context: Context, both: tuple[Connection, Connection]) -> None:

@@ -232,6 +232,7 @@ def in_a_schema(mart: Mart) -> None:
 
 
 @pytest.mark.case("sql: marts outlast new queries and failures and late rows and new fields")
+@pytest.mark.release
 @pytest.mark.limit(300)
 def test_lasting(mart: Mart) -> None:
     altered(mart)

@@ -171,6 +171,7 @@ def test_statements(context: Context, both: tuple[Connection, Connection]) -> No
 
 
 @pytest.mark.case("sql: statements over dirty rows have PostgreSQL's answers")
+@pytest.mark.release
 @pytest.mark.needs("postgres")
 @pytest.mark.limit(300)
 def test_dirty_statements(context: Context, dirty: Servers) -> None:

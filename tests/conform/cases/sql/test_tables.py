@@ -173,6 +173,7 @@ def in_the_shell(broker: Broker) -> None:
 
 
 @pytest.mark.case("sql: tables among several sessions and processes")
+@pytest.mark.release
 @pytest.mark.limit(300)
 def test_together(context: Context) -> None:
     with (

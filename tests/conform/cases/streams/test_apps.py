@@ -159,6 +159,7 @@ def test_join_on_one(context: Context) -> None:
 
 
 @pytest.mark.case("streams: a word count moves from a classic group to a streams group and back")
+@pytest.mark.release
 @pytest.mark.needs("java")
 @pytest.mark.limit(300)
 def test_there_and_back(context: Context) -> None:

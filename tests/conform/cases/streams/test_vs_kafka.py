@@ -32,6 +32,7 @@ THEIRS = {
 
 
 @pytest.mark.case("streams: random requests of streams groups and share groups get Kafka's answers")
+@pytest.mark.soak
 @pytest.mark.needs("java")
 @pytest.mark.limit(240, full=1800)
 def test_random_requests(context: Context) -> None:

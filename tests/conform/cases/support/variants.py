@@ -9,8 +9,13 @@ from cases.support.drivers import CLIENTS
 BROKERS = {"one broker": 1, "three brokers": 3}
 
 
-def variant(*values: str, needs: Sequence[str] = (), full: bool = False) -> object:
-    return pytest.param(*values, marks=[pytest.mark.needs(*needs), *([pytest.mark.full] if full else [])])
+def variant(*values: str, needs: Sequence[str] = (), full: bool = False, release: bool = False) -> object:
+    marks = [pytest.mark.needs(*needs)]
+    if full:
+        marks.append(pytest.mark.full)
+    if release:
+        marks.append(pytest.mark.release)
+    return pytest.param(*values, marks=marks)
 
 
 def of_client(name: str, *values: str, full: bool = False) -> object:
