@@ -164,7 +164,7 @@ fn usual_parts(gate: &Gate, tools: Tools) {
         let building_sql = s.spawn(|| build_sql(gate));
         let (mut waiting, computing) = build(gate);
         if gate.only().is_empty() {
-            gate.step("warnings of the build", &["clippy-driver"], |_| warnings_of_build());
+            gate.step("clippy: warnings of the build", &["clippy-driver"], |_| warnings_of_build());
         }
         gate.step("generated code is up to date", &["rustfmt"], |_| generated::run(true));
         let crashes = CRASHES.map(|(name, args)| Job {

@@ -63,8 +63,8 @@ fn as_from_a_shell(command: &mut Command) -> &mut Command {
             .env("CARGO_INCREMENTAL", "0")
             .env("CARGO_PROFILE_DEV_CODEGEN_UNITS", "2")
             .env("CARGO_PROFILE_DEV_DEBUG", "false");
-        if command.get_envs().all(|(name, _)| name != WRAPPER) {
-            command.env(WRAPPER, root().join("xtask/rustc-for-one-run"));
+        if has("clippy-driver") && command.get_envs().all(|(name, _)| name != WRAPPER) {
+            command.env(WRAPPER, root().join("xtask/clippy-for-one-run"));
         }
     }
     if command.get_current_dir().is_none() {

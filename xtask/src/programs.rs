@@ -6,8 +6,8 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
-/// Cargo's arguments for all programs and tests.
-pub const BUILD: [&str; 5] = ["build", "--workspace", "--bins", "--tests", "--locked"];
+/// Cargo's arguments for all programs, tests and examples.
+pub const BUILD: [&str; 6] = ["build", "--workspace", "--bins", "--tests", "--examples", "--locked"];
 /// The jobs' names begin with this.
 const PREFIX: &str = "tests: ";
 /// Programs in which no test has a time limit, so that they cannot fail for lack of processor time.
