@@ -195,7 +195,6 @@ def test_streams_on_one(context: Context) -> None:
 
 
 @pytest.mark.case("programs: Kafka Streams counts exactly once on three brokers through restarts")
-@pytest.mark.release
 @pytest.mark.needs("java")
 @pytest.mark.limit(240)
 def test_streams_on_three(context: Context) -> None:

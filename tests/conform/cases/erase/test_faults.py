@@ -328,9 +328,10 @@ def test_partial(context: Context, kind: str) -> None:
 
 
 @pytest.mark.case("erase: {catalog} names the new version before the old files go")
-@pytest.mark.release
 @pytest.mark.limit(240)
-@pytest.mark.parametrize("catalog", [variant("Glue", needs=["minio"]), variant("a REST catalog", needs=["minio", "java"])])
+@pytest.mark.parametrize(
+    "catalog", [variant("Glue", needs=["minio"]), variant("a REST catalog", needs=["minio", "java"], release=True)]
+)
 def test_outer_catalogs(context: Context, catalog: str) -> None:
     mark = new_mark()
     with contextlib.ExitStack() as stack:

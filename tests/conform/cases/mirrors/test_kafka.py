@@ -222,7 +222,6 @@ def sell(source: str, schema_id: int, field: str) -> None:
 
 
 @pytest.mark.case("mirrors: logins by password and by certificate; their faults; Avro in SQL")
-@pytest.mark.release
 @pytest.mark.needs("java", "openssl")
 @pytest.mark.limit(300)
 def test_logins(context: Context) -> None:

@@ -127,7 +127,6 @@ def test_entries_exist() -> None:
 
 
 @pytest.mark.case("monitoring: promtool takes the files, and each alert fires")
-@pytest.mark.release
 @pytest.mark.needs("promtool")
 def test_alerts_fire() -> None:
     for command in (["check", "config", "prometheus.yml"], ["test", "rules", "alerts_test.yml"]):

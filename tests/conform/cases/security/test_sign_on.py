@@ -50,7 +50,6 @@ def wait_renewed(c: Console) -> None:
 
 
 @pytest.mark.case("tokens: single sign-on to the console")
-@pytest.mark.release
 @pytest.mark.needs("openssl", *NEEDS)
 @pytest.mark.limit(240)
 def test_mock(context: Context) -> None:

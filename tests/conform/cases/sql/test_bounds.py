@@ -181,7 +181,6 @@ def stops(port: int, pid: int) -> None:
 
 
 @pytest.mark.case("sql: hostile statements and frames under a cap on memory")
-@pytest.mark.release
 @pytest.mark.limit(600)
 def test_hostile(context: Context) -> None:
     settings = [f"sql.memory.bytes={MEMORY}", "sql.spill.bytes=400000000", "sql.queries.max=1"]
