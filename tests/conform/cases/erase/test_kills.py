@@ -155,7 +155,8 @@ def erase_through_kills(at: Site, request: dict[str, Any]) -> int:
 )
 def test_kills(context: Context, kind: str, where: str) -> None:
     is_three = where.startswith("three")
-    people = {step: new_mark() for step in STEPS}
+    steps = STEPS if context.full else STEPS[::3]
+    people = {step: new_mark() for step in steps}
     with site(context, 3 if is_three else 1, is_three, *SETTINGS) as at, filled(at, kind, list(people.values())) as orders:
         wanted = orders.held_before_load()
         producer = Producer({"bootstrap.servers": orders.origin.bootstrap, "enable.idempotence": True, "log_level": 0})
@@ -182,4 +183,4 @@ def test_kills(context: Context, kind: str, where: str) -> None:
         at.verify(TOPIC)
         if kind == "mirrored":
             at.lipno("mirror", "verify", "old")
-        context.note(f"{len(STEPS)} steps beside {sent} records")
+        context.note(f"{len(steps)} steps beside {sent} records")
