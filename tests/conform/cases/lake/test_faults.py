@@ -48,28 +48,29 @@ def test_store_fails(context, on, cloud):
     with world(context, cloud or on, seed=3, faults=True) as (broker, proxy):
         load = Load(broker.bootstrap, 2_000)
         try:
-            for kind, method in (
-                ("503", None),
-                ("500", "PUT"),
-                ("500-after", "PUT"),
-                ("drop", "PUT"),
-                ("truncate", "GET"),
-                ("hang", "PUT"),
-                ("drop", None),
-            ):
-                for share in (0.3, 0.05):
-                    proxy.trouble = s3.Trouble(kind, share, method)
-                    time.sleep(6 if context.full else 1.5)
-                    if kind in ("drop", "500-after"):
-                        # A restart in the middle of it: what was unknown is found out from the store.
-                        broker.kill()
-                        broker.start()
-                proxy.trouble = None
+            # A slow machine makes few requests in a round.
+            while proxy.made <= 20:
+                for kind, method in (
+                    ("503", None),
+                    ("500", "PUT"),
+                    ("500-after", "PUT"),
+                    ("drop", "PUT"),
+                    ("truncate", "GET"),
+                    ("hang", "PUT"),
+                    ("drop", None),
+                ):
+                    for share in (0.3, 0.05):
+                        proxy.trouble = s3.Trouble(kind, share, method)
+                        time.sleep(6 if context.full else 1.5)
+                        if kind in ("drop", "500-after"):
+                            # A restart in the middle of it: what was unknown is found out from the store.
+                            broker.kill()
+                            broker.start()
+                    proxy.trouble = None
         finally:
             proxy.trouble = None
             acked = load.stop()
         rows = check(broker, acked, cloud)
-        assert proxy.made > 20, f"only {proxy.made} requests were troubled"
         context.note(f"{proxy.made} of {proxy.requests} requests troubled, {rows:,} rows")
 
 
