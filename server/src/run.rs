@@ -123,6 +123,7 @@ fn open_logs(
     close(&image.security);
     replicas.refuse_unknown(&image).map_err(StartError::Other)?;
     let found = replicas.recover(&image, clock.now())?;
+    cluster::forgotten::tell_losses(&image, me, &found);
     Ok((replicas, rules::cluster::boot::ready(&image, me, epoch, found)))
 }
 

@@ -5,11 +5,12 @@
 //! - `status` describes the cluster, and `watch` logs its problems.
 //! - `symptoms` finds what is wrong on this broker, and `troubles` describes what all brokers have found.
 //! - `mover` adds replicas to topics and drains brokers, and `progress` reports on that.
-//! - `recover` turns one surviving broker into a cluster of its own.
+//! - `recover` turns one surviving broker into a cluster of its own, and `forgotten` tells what a single one has lost with a disk.
 
 pub(crate) mod balancer;
 pub(crate) mod controller;
 pub(crate) mod entry;
+pub(crate) mod forgotten;
 mod keys;
 pub(crate) mod member;
 pub(crate) mod mover;

@@ -159,7 +159,7 @@ pub fn missing(image: &Image, quorum: &QuorumView) -> Vec<String> {
 }
 
 /// "a, b and 7 more"
-fn named(names: impl Iterator<Item = String>, count: usize) -> String {
+pub(super) fn named(names: impl Iterator<Item = String>, count: usize) -> String {
     let first = names.take(NAMED_MAX).collect::<Vec<_>>().join(", ");
     if count > NAMED_MAX { format!("{first} and {} more", count - NAMED_MAX) } else { first }
 }
