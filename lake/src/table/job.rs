@@ -214,6 +214,8 @@ impl TableJob<'_> {
                 CommitOutcome::Unknown => {}
             }
 
+            // Appends must not wait for the hint, because a store may slow the writes to one name down.
+            drop(append_guards);
             if let Some(record) = record.filter(|record| record.metadata == metadata) {
                 // Copies the version for readers without a catalog. A failure there does not fail the commit.
                 version_hint::publish(

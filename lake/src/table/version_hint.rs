@@ -4,7 +4,8 @@
 //! cluster's lake. A table's *dead letters* are a second table, with the rows of bad records.
 //!
 //! Invariants:
-//! - The copies are best effort, and no commit depends on them.
+//! - The copies are best effort, and no commit depends on them. A job lets appends go on before it writes them, because Google
+//!   takes only one write a second to a name.
 //! - A table's hint never goes back while this broker runs, however the copies of two commits overlap.
 //! - A hint that another broker's commit has overtaken is written again.
 //!

@@ -113,7 +113,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     ) -> Result<Option<RebuildReport>, RebuildError> {
         // Make appends wait, because otherwise the swap would never win on a table with constant commits.
         let turn = self.lake.commit_lock(self.topic.id);
-        let _own_appends_wait = turn.write().await;
+        let own_appends_wait = turn.write().await;
         // The other brokers wait until these are dropped.
         let mut pauses = Vec::new();
 
@@ -123,7 +123,12 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             // A new one each time, because other brokers wait only a minute for each.
             pauses.push(pauses::ask_for(self.broker, self.lake, self.topic.id).await);
             match self.try_swap().await? {
-                SwapOutcome::Done(report) => return Ok(Some(report)),
+                SwapOutcome::Done(report) => {
+                    // Copy the version for readers without a catalog. Appends do not wait for that.
+                    drop((own_appends_wait, pauses));
+                    version_hint::mend(self.broker, self.lake, &self.store, self.topic.id).await;
+                    return Ok(Some(report));
+                }
                 SwapOutcome::Short => break,
                 SwapOutcome::Overtaken => {}
             }
@@ -214,7 +219,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     ) -> Result<bool, RebuildError> {
         // What is committed together with the version, such as that of the dead letters.
         let beside = stored.beside();
-        let StoredTableVersion { base, metadata, bytes, dead_letters, .. } = stored;
+        let StoredTableVersion { base, metadata, .. } = stored;
         // Whether the rebuild has read every JSON key of every row. It has not if old files stay.
         let saw_all = kept_files == 0 && self.format.sees_all();
         let ends = Some(CompletedRebuild { location: self.shadow.location.clone(), saw_all });
@@ -246,11 +251,6 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             CommitOutcome::Unknown | CommitOutcome::Done => {}
         }
 
-        if record.metadata == metadata {
-            // Copy the version for readers without a catalog.
-            version_hint::publish(self.broker, self.lake, &self.store, topic, &record, bytes, dead_letters)
-                .await;
-        }
         if let Err(error) = self.remove_shadow().await {
             let text = format!("cleaning up after the rebuild of table {}: {error}", record.table);
             self.broker.metrics.lake.failed(&text);

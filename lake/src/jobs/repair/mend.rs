@@ -54,8 +54,8 @@ impl RepairJob<'_> {
     ) -> Result<RepairReport, LakeError> {
         let TableJob { broker, lake, topic, .. } = *self.job;
         let turn = lake.commit_lock(topic);
-        let _own_appends_wait = turn.write().await;
-        let _others_wait = pauses::ask_for(broker, lake, topic).await;
+        let own_appends_wait = turn.write().await;
+        let others_wait = pauses::ask_for(broker, lake, topic).await;
         // A schema that the registry has deleted is looked for in the table's files, of which there may be new ones.
         lake.schemas.search_again(topic);
 
@@ -79,7 +79,9 @@ impl RepairJob<'_> {
             lake.lost.forget(topic);
             lake.failures.forget(topic);
             on_mended();
-            // Copy the version for readers without a catalog.
+
+            // Copy the version for readers without a catalog. Appends do not wait for that.
+            drop((own_appends_wait, others_wait));
             version_hint::mend(broker, lake, &self.job.store, topic).await;
         }
         Ok(report)

@@ -2,6 +2,7 @@
 
 import json
 import os
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import parse_qs
 
 import pytest
@@ -9,14 +10,14 @@ import pytest
 from cases.commands.program import Lipno
 from cases.recovery.saving import rehearse
 from cases.sql.standalone import alone
-from cases.support import clouds, engines, marks, s3
+from cases.support import clouds, engines, gcs_server, marks, s3
 from cases.support.broker import Broker, wait_for
 from cases.support.clouds import Azurite, CloudStore
 from cases.support.cold import COLD, QUICK, restore, values, wait_released
 from cases.support.context import Context
 from cases.support.front import Answer, Front, Request, as_json
 from cases.support.published import numbers
-from cases.support.schemas import expect
+from cases.support.schemas import expect, status
 from cases.support.sql import connect, port_of, rows, sql_broker
 from cases.support.topics import alter, create, delete, send, wait_for_lake
 
@@ -193,3 +194,29 @@ def test_erasure(context: Context, cloud: CloudStore) -> None:
         assert receipt["done"] and "soft delete" in str(receipt["out_of_reach"]), receipt
         expect(having(mark), [])
         assert any("lost+found" in key for key in having(b"anna"))
+
+
+@pytest.mark.case("clouds: rows go on while GCS refuses the version hint of a rebuild")
+def test_busy_hint(context: Context) -> None:
+    hint = "lake/lipno/t/metadata/version-hint.text"
+    with (
+        clouds.started(context, "GCS") as cloud,
+        Broker(context.binary, context.work / "broker", ["lake.commit.interval.ms=300", *cloud.settings("lake")]) as broker,
+        ThreadPoolExecutor() as pool,
+    ):
+        create(broker.bootstrap, "t")
+        send(broker.bootstrap, "t", numbers(0))
+        version = wait_for_lake(broker.lake_command, "t")["version"]
+        wait_for("the first hint", lambda: cloud.read(hint) == str(version).encode())
+
+        cloud.write(gcs_server.BUSY + hint, b"")
+        rebuild = pool.submit(broker.lake_command, "rebuild", "t")
+        try:
+            wait_for("the rebuild's commit", lambda: status(broker, "t")["version"] > version)
+            send(broker.bootstrap, "t", numbers(1))
+            wait_for("a row after the rebuild", lambda: status(broker, "t")["rows"] == 2)
+        finally:
+            cloud.remove(gcs_server.BUSY + hint)
+
+        rebuild.result()
+        wait_for("the newest hint", lambda: cloud.read(hint) == str(status(broker, "t")["version"]).encode())

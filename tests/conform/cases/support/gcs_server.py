@@ -31,6 +31,8 @@ TOKEN = "token-of-the-machine"
 HMAC_ID = "reader"
 # Google bears a short burst of writes to one name.
 WRITES_AT_ONCE = 3
+# While an object has this before its name, the rest of the name takes no writes, as if other clients had used them up.
+BUSY = "busy/"
 PAGE_KEYS = 1000
 
 
@@ -81,7 +83,7 @@ class Bucket:
     def count_write(self, name: str) -> None:
         now = time.monotonic()
         until = max(now, self.busy_until.get(name, now)) + 1
-        if until > now + WRITES_AT_ONCE:
+        if until > now + WRITES_AT_ONCE or BUSY + name in self.objects:
             raise Refusal(429, "SlowDown")
         self.busy_until[name] = until
 
