@@ -27,6 +27,8 @@ const ATTEMPTS: usize = 4;
 /// How one attempt at the commit ended.
 enum SwapOutcome {
     Done(RebuildReport),
+    /// There was nothing to commit.
+    Unchanged(RebuildReport),
     /// Some files of the table have both rebuilt rows and others.
     Short,
     /// Another commit was faster.
@@ -129,6 +131,8 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
                     version_hint::mend(self.broker, self.lake, &self.store, self.topic.id).await;
                     return Ok(Some(report));
                 }
+                // Only a commit has looked for a fork, whose one sign may be the hint.
+                SwapOutcome::Unchanged(report) => return Ok(Some(report)),
                 SwapOutcome::Short => break,
                 SwapOutcome::Overtaken => {}
             }
@@ -167,7 +171,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         if files.is_empty() && removed.is_empty() && dead.is_empty() && dead_removed.is_empty() {
             // There is nothing to commit, so only the rebuild's entry in Raft is removed.
             cancel(self.broker, self.topic).await?;
-            return Ok(SwapOutcome::Done(report));
+            return Ok(SwapOutcome::Unchanged(report));
         }
 
         // Consumers of a cold topic read from the table, so its files must leave no hole in the offsets.
