@@ -122,7 +122,7 @@ pub enum FillAnswer {
 /// Fills a table whose rows wait. An error counts as a failure only while this broker is still in charge of the table.
 async fn fill_here(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: TopicId) -> FillAnswer {
     let term = role::term(broker);
-    match fill_on_pool(broker, &widener.lake, &widener.awaited, topic).await {
+    match fill_on_pool(broker, &widener.lake, &widener.awaited, topic, FillCause::WaitingRows).await {
         Ok(_) => FillAnswer::Done,
         Err(why) if why != Stopped && role::is_in_charge(broker, topic, term) => {
             FillAnswer::Failed(why.to_string())
@@ -140,19 +140,28 @@ pub async fn fill_for_peer(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: 
     tokio::time::timeout(SOON, fill_here(broker, widener, topic)).await.unwrap_or(FillAnswer::Busy)
 }
 
+/// Who has asked for a fill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FillCause {
+    WaitingRows,
+    Maintenance,
+}
+
 /// Fills a table's files on a thread of `pool`; returns how many were replaced. Fails with `Stopped` if the broker stops.
 pub async fn fill_on_pool(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
     pool: &JobPool,
     topic: TopicId,
+    cause: FillCause,
 ) -> Result<usize, LakeError> {
     let slot = pool.maintenance_slot().await.ok_or(Stopped)?;
     let broker = broker.clone();
     let lake = lake.clone();
     let stop = pool.stop_flag();
 
-    pool.result_of(slot, async move || LakeJob::Fill.run(widen(&broker, &lake, topic, &stop)).await).await
+    pool.result_of(slot, async move || LakeJob::Fill.run(widen(&broker, &lake, topic, cause, &stop)).await)
+        .await
 }
 
 /// Adds the columns that a table of format version 1 needs to be complete. Each is proposed only once.
@@ -185,6 +194,7 @@ async fn widen(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
     topic: TopicId,
+    cause: FillCause,
     stop: &StopFlag,
 ) -> Result<usize, LakeError> {
     let store = lake.store()?;
@@ -200,7 +210,7 @@ async fn widen(
         stop,
     };
 
-    fill_table(&job).await
+    fill_table(&job, cause).await
 }
 
 /// The setbacks of a fill so far.
@@ -220,7 +230,8 @@ struct FilledBatch {
 }
 
 /// Fills and commits batches of files until no readable file lacks a column; returns how many were replaced.
-async fn fill_table(job: &TableJob<'_>) -> Result<usize, LakeError> {
+async fn fill_table(job: &TableJob<'_>, cause: FillCause) -> Result<usize, LakeError> {
+    let is_awaited = cause == FillCause::WaitingRows;
     let mut setbacks = FillSetbacks::default();
     let mut replaced = 0;
 
@@ -230,7 +241,7 @@ async fn fill_table(job: &TableJob<'_>) -> Result<usize, LakeError> {
         let Some(table) = image.lake.get(&job.topic).filter(is_due) else {
             // An empty commit lets new incremental readers start from the filled files, even if no more rows come.
             if replaced > 0 {
-                job.commit(FileReplacement::default()).await?;
+                job.commit(FileReplacement { is_awaited, ..FileReplacement::default() }).await?;
             }
             return Ok(replaced);
         };
@@ -269,7 +280,7 @@ async fn fill_table(job: &TableJob<'_>) -> Result<usize, LakeError> {
         // Commit even without files, because columns may be waiting for a commit to get their names.
         let is_last = batch.is_empty();
         if filled_count > 0 || (is_last && setbacks.unreadable.is_empty()) {
-            match job.commit(change).await {
+            match job.commit(FileReplacement { is_awaited, ..change }).await {
                 Ok(true) => replaced += filled_count,
                 // Appends won each attempt to commit, so the batch is filled again.
                 Ok(false) if setbacks.retries < RETRIES_MAX => setbacks.retries += 1,

@@ -301,11 +301,15 @@ async fn fill_older_files(broker: Arc<Broker>, service: Arc<LakeService>, topic:
     // A table of Lipno's format version 1 (not Iceberg's) may first need further columns to show all of its values.
     let repaired = widen::repair(&broker, &service.shared, topic).await;
     let done = match repaired {
-        Ok(()) if is_due() => {
-            widen::fill_on_pool(&broker, &service.shared, &service.widener.background, topic)
-                .await
-                .map(|_| ())
-        }
+        Ok(()) if is_due() => widen::fill_on_pool(
+            &broker,
+            &service.shared,
+            &service.widener.background,
+            topic,
+            widen::FillCause::Maintenance,
+        )
+        .await
+        .map(|_| ()),
         done => done,
     };
 

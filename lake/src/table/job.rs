@@ -43,6 +43,8 @@ pub(crate) struct FileReplacement {
     pub(crate) erases: bool,
     /// As in `VersionInput`.
     pub(crate) ends_history: bool,
+    /// Rows wait for this commit. It writes no version hint, because a store may be slow at that, and their commit follows.
+    pub(crate) is_awaited: bool,
 }
 
 impl FileReplacement {
@@ -216,7 +218,7 @@ impl TableJob<'_> {
 
             // Appends must not wait for the hint, because a store may slow the writes to one name down.
             drop(append_guards);
-            if let Some(record) = record.filter(|record| record.metadata == metadata) {
+            if let Some(record) = record.filter(|record| record.metadata == metadata && !change.is_awaited) {
                 // Copies the version for readers without a catalog. A failure there does not fail the commit.
                 version_hint::publish(
                     self.broker,

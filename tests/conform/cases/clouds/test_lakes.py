@@ -196,7 +196,7 @@ def test_erasure(context: Context, cloud: CloudStore) -> None:
         assert any("lost+found" in key for key in having(b"anna"))
 
 
-@pytest.mark.case("clouds: rows go on while GCS refuses the version hint of a rebuild")
+@pytest.mark.case("clouds: rows go on while GCS refuses the version hint of a rebuild or a fill")
 def test_busy_hint(context: Context) -> None:
     hint = "lake/lipno/t/metadata/version-hint.text"
     with (
@@ -215,6 +215,8 @@ def test_busy_hint(context: Context) -> None:
             wait_for("the rebuild's commit", lambda: status(broker, "t")["version"] > version)
             send(broker.bootstrap, "t", numbers(1))
             wait_for("a row after the rebuild", lambda: status(broker, "t")["rows"] == 2)
+            send(broker.bootstrap, "t", [b'{"n": 0.5}'])
+            wait_for("a row that needs a wider column", lambda: status(broker, "t")["rows"] == 3)
         finally:
             cloud.remove(gcs_server.BUSY + hint)
 
