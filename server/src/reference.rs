@@ -278,7 +278,8 @@ fn routes() -> String {
     out.push_str(
         "
 `/lake/v1` answers in JSON. An error is `{\"error\": \"<reason>\"}` with status 400 (wrong parameters), 404 (no such topic), 409
-(refused) or 503 (the lake's store does not answer). `lipno lake` uses these paths.
+(refused) or 503 (the lake's store does not answer). An answer in lines of JSON, such as that of `verify`, can have status 200 and
+`error` in its last line. `lipno lake` uses these paths.
 
 On all paths, 403 with such a reason refuses what [web pages](../operate/configure.md#the-http-port) send. Outside of the catalog, a path
 that is not listed here answers 404, and another method than the listed one 405, both without a body. 503 with `Retry-After` says that
