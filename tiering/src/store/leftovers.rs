@@ -9,6 +9,7 @@
 //! Called by table maintenance, and when a table's leftovers of a crash are cleaned up.
 
 use super::{Store, StoreError, io_error_at, run_blocking};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
@@ -80,17 +81,24 @@ impl StagingSweep {
     }
 }
 
-fn remove_staged_data_files(folder: &Path) -> Result<usize, StoreError> {
-    let mut removed = 0;
+fn staged_data_files(folder: &Path) -> Result<Vec<PathBuf>, StoreError> {
+    let mut staged = Vec::new();
     for entry in std::fs::read_dir(folder).map_err(io_error_at(folder))? {
         let path = entry.map_err(io_error_at(folder))?.path();
-        if !staged_object(&path).is_some_and(|object| object.ends_with(".parquet")) {
-            continue;
+        if staged_object(&path).is_some_and(|object| object.ends_with(".parquet")) {
+            staged.push(path);
         }
+    }
+    Ok(staged)
+}
 
+/// Returns how many of the files were still there.
+fn remove_files(paths: Vec<PathBuf>) -> Result<usize, StoreError> {
+    let mut removed = 0;
+    for path in paths {
         match std::fs::remove_file(&path) {
             Ok(()) => removed += 1,
-            // A rebuild that resumed at start-up has just finished this put.
+            // The job of this put has ended since the listing.
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(e) => return Err(io_error_at(&path)(e)),
         }
@@ -100,9 +108,24 @@ fn remove_staged_data_files(folder: &Path) -> Result<usize, StoreError> {
 
 impl Store {
     /// Removes the staging files of data files that a crash left directly in `folder`, whatever their age. Returns how many.
-    pub async fn sweep_staging(&self, folder: &str) -> Result<usize, StoreError> {
-        let Some(folder) = self.local_path(folder) else { return Ok(0) };
-        run_blocking(move || remove_staged_data_files(&folder)).await
+    ///
+    /// `held` gives the objects that running jobs store. It is asked after the listing, because a job notes a name before its put.
+    pub async fn sweep_staging(
+        &self,
+        folder: &str,
+        held: impl FnOnce() -> BTreeSet<String>,
+    ) -> Result<usize, StoreError> {
+        let Some(local_folder) = self.local_path(folder) else { return Ok(0) };
+        let mut staged = run_blocking(move || staged_data_files(&local_folder)).await?;
+        if staged.is_empty() {
+            return Ok(0);
+        }
+
+        let held = held();
+        staged.retain(|path| {
+            staged_object(path).is_some_and(|name| !held.contains(&format!("{folder}/{name}")))
+        });
+        run_blocking(move || remove_files(staged)).await
     }
 
     /// Removes the staging files below `prefix` that were last written before `before_ms` (since 1970).
@@ -128,6 +151,22 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_put_of_a_running_job_is_no_leftover() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        store.put("t/day/stored.parquet", vec!["x".into()]).await.unwrap();
+        let left = dir.path().join("t/day/left.parquet#1");
+        let under_way = dir.path().join("t/day/rebuilt.parquet#1");
+        std::fs::write(&left, "x").unwrap();
+        std::fs::write(&under_way, "x").unwrap();
+
+        let folder = &store.list("t").await.unwrap().folders[0];
+        let held = || BTreeSet::from(["t/day/rebuilt.parquet".to_string()]);
+        assert_eq!(store.sweep_staging(folder, held).await.unwrap(), 1);
+        assert!(under_way.exists() && !left.exists());
+    }
 
     #[tokio::test]
     async fn objects_and_young_staging_files_stay() {

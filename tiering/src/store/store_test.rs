@@ -46,7 +46,7 @@ async fn objects_come_and_go() {
     std::fs::write(dir.path().join("new/lake").join(folder).join("b.parquet#1"), b"x").unwrap();
     std::fs::write(dir.path().join("new/lake").join(folder).join("notes.txt"), b"x").unwrap();
     assert_eq!(store.list(folder).await.unwrap().objects.len(), 2);
-    assert_eq!(store.sweep_staging(folder).await.unwrap(), 1);
+    assert_eq!(store.sweep_staging(folder, Default::default).await.unwrap(), 1);
     assert!(dir.path().join("new/lake").join(folder).join("notes.txt").exists());
 
     let uri = store.uri(name);

@@ -85,8 +85,10 @@ async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(
 
 /// The data files that an interrupted commit is likely to have left. Removes leftovers of interrupted puts on the way.
 async fn newest_data_files(
+    lake: &Lake,
     store: &Store,
     image: &Image,
+    topic: TopicId,
     table: &LakeTable,
 ) -> Result<Vec<ListedObject>, LakeError> {
     let mut days = store.list(&layout::data_prefix(&table.location)).await?.folders;
@@ -99,7 +101,8 @@ async fn newest_data_files(
         for folder in store.list(&day).await?.folders {
             // With saves, staged files may be those of a cluster that has taken over. The sweep removes them by their age.
             if !image.saves.is_on {
-                store.sweep_staging(&folder).await?;
+                // A rebuild or a merge can begin before the first new row has the table cleaned.
+                store.sweep_staging(&folder, || lake.held.of(topic)).await?;
             }
             objects.extend(store.list_all(&folder).await?);
         }
@@ -135,7 +138,7 @@ pub(crate) async fn clean(
 
     let mut uncommitted = Vec::new();
     let mut torn = Vec::new();
-    for object in newest_data_files(&store, image, table).await? {
+    for object in newest_data_files(lake, &store, image, topic, table).await? {
         match reach(&store, table, &object.path).await {
             Reach::Beyond => uncommitted.push(object),
             Reach::Torn => torn.push(object),
