@@ -31,6 +31,9 @@ use std::ops::Range;
 const CENTURY: Range<i128> = 946_684_800..4_102_444_800;
 /// The part of `CENTURY` that is in January 1970 if it is read as milliseconds.
 const SECONDS_IN_JANUARY: Range<i128> = CENTURY.start..31 * 86_400_000;
+/// How far from 0 seconds of about 1885 to 2054 are, such as times of birth. Smaller numbers are taken at their word: they are
+/// placeholders, or milliseconds of a day.
+const SECONDS_NEAR_1970: Range<u128> = 86_400_000..31 * 86_400_000;
 /// Numbers that are more likely a year, or a spreadsheet's day of the years 2000 to 2099, than days since 1970.
 const UNLIKELY_DAYS: [Range<i128>; 2] = [1_900..2_101, 36_526..73_051];
 
@@ -301,7 +304,7 @@ impl ConversionTarget {
         let unit = self.reading.unit.unwrap_or(EpochUnit::Millis);
         let micros = digits.scaled(unit.power())?.value;
         let is_likely = match self.reading.unit {
-            None => sort != ValueSort::Seconds,
+            None => !SECONDS_NEAR_1970.contains(&(micros / 1_000).unsigned_abs()),
             Some(_) => !self.reading.is_guess || CENTURY.contains(&(micros / 1_000_000)),
         };
 

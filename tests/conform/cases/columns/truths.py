@@ -307,6 +307,13 @@ def named():
         lake_columns="price double, *",
     )
     yield Truth(
+        "seconds of the last century are not read as 1970 in silence",
+        each("born", [480_000_000, -300_000_000, 0, time]),
+        columns={"born": [480_000_000_000, -300_000_000_000, 0, time * 1000]},
+        errors={0: "born: '480000000' was read as millis", 1: "born: '-300000000' was read as millis"},
+        lake_columns="born timestamptz",
+    )
+    yield Truth(
         "digits in a string are not always counted from 1970",
         each("at", ["20260101", "1767225600", "20260101100000", str(time), 5]),
         each("day", ["2026", "260101", "20454", 1]),
