@@ -7,7 +7,7 @@
 
 use metadata::LakeTable;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tiering::store::{RemovalEvidence, Store};
 use tiering::{LakeError, crash_points, layout, read};
 use tokio::sync::Mutex;
@@ -19,9 +19,38 @@ const HINT_BYTES_MAX: u64 = 64;
 /// Old copies are removed once per this many versions.
 const REMOVE_EVERY: u64 = 16;
 
-/// The version that was copied last, by the table's location; 0 if this run of the broker knows of none.
+/// A version whose copy somebody waits for.
+struct WantedCopy {
+    version: u64,
+    bytes: bytes::Bytes,
+}
+
 #[derive(Default)]
-pub struct VersionCopies(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<u64>>>>);
+struct TableCopies {
+    /// 0 if this run of the broker knows of no copy. It stays locked during a copy.
+    last_copied: Mutex<u64>,
+    /// Weak, so that a version goes with the last caller that waits for it, also if its copy has failed.
+    newest_wanted: parking_lot::Mutex<Weak<WantedCopy>>,
+    /// An old copy that the last removal left, because the hint had named it until just then.
+    spared: parking_lot::Mutex<Option<u64>>,
+}
+
+impl TableCopies {
+    /// The newest of `wanted` and the versions that others wait for.
+    fn newest_with(&self, wanted: &Arc<WantedCopy>) -> Arc<WantedCopy> {
+        let mut newest_wanted = self.newest_wanted.lock();
+        if let Some(newer) = newest_wanted.upgrade().filter(|other| other.version > wanted.version) {
+            return newer;
+        }
+
+        *newest_wanted = Arc::downgrade(wanted);
+        wanted.clone()
+    }
+}
+
+/// By the tables' locations.
+#[derive(Default)]
+pub struct VersionCopies(parking_lot::Mutex<BTreeMap<String, Arc<TableCopies>>>);
 
 impl VersionCopies {
     /// Forgets a table's last copied version, because another broker may have removed the table, and a new one at the same
@@ -37,12 +66,12 @@ impl VersionCopies {
 
     /// Whether this broker has copied an earlier version of the table, and not this one.
     pub async fn is_known_behind(&self, location: &str, version: u64) -> bool {
-        let Some(table_lock) = self.0.lock().get(location).cloned() else { return false };
-        (1..version).contains(&*table_lock.lock().await)
+        let Some(table) = self.0.lock().get(location).cloned() else { return false };
+        (1..version).contains(&*table.last_copied.lock().await)
     }
 
-    /// Copies a version, unless a later one has been. If it fails, the next commit or `catch_up` does it again. `evidence` is
-    /// awaited only to remove old copies.
+    /// Copies this version or a later one, unless that has been done. If it fails, the next commit or `catch_up` does it again.
+    /// `evidence` is awaited only to remove old copies.
     pub async fn copy(
         &self,
         store: &Store,
@@ -51,13 +80,17 @@ impl VersionCopies {
         bytes: bytes::Bytes,
         evidence: impl Future<Output = Result<RemovalEvidence, LakeError>>,
     ) -> Result<(), LakeError> {
-        let table_lock = self.0.lock().entry(location.to_string()).or_default().clone();
-        let mut last_copied = table_lock.lock().await;
+        let table = self.0.lock().entry(location.to_string()).or_default().clone();
+        let wanted = table.newest_with(&Arc::new(WantedCopy { version, bytes }));
+        let mut last_copied = table.last_copied.lock().await;
         if version <= *last_copied {
             return Ok(());
         }
 
-        store.put_over(&layout::metadata_copy(location, version), bytes).await?;
+        // One copy serves all that wait. Else their queue would grow while a store takes hints more slowly than commits come.
+        let newest = table.newest_with(&wanted);
+        let version = newest.version;
+        store.put_over(&layout::metadata_copy(location, version), newest.bytes.clone()).await?;
         // A crash test may kill the process here, between the copy and its hint.
         crash_points::reached(crash_points::COPY);
         store.put_over(&layout::version_hint(location), version.to_string().into()).await?;
@@ -72,8 +105,10 @@ impl VersionCopies {
         // Delete many at once, because that takes only one request.
         let first = (former / REMOVE_EVERY * REMOVE_EVERY).saturating_sub(COPIES_KEPT) + 1;
         let last_old = version.saturating_sub(COPIES_KEPT).min(former);
-        let copies: Vec<String> =
-            (first..=last_old).map(|old| layout::metadata_copy(location, old)).collect();
+        // After a leap of many versions, a reader may have just got `former` from the hint.
+        let spared = std::mem::replace(&mut *table.spared.lock(), (last_old == former).then_some(former));
+        let old = (first..=last_old).chain(spared).filter(|old| *old < former);
+        let copies: Vec<String> = old.map(|old| layout::metadata_copy(location, old)).collect();
         if copies.is_empty() {
             return Ok(());
         }
@@ -92,8 +127,8 @@ impl VersionCopies {
         bytes: impl AsyncFnOnce() -> Result<bytes::Bytes, LakeError>,
         evidence: impl Future<Output = Result<RemovalEvidence, LakeError>>,
     ) -> Result<(), LakeError> {
-        let table_lock = self.0.lock().entry(location.to_string()).or_default().clone();
-        let mut last_copied = table_lock.lock().await;
+        let table = self.0.lock().entry(location.to_string()).or_default().clone();
+        let mut last_copied = table.last_copied.lock().await;
 
         let mut copied = read_hint(store, location).await?;
         if copied == Some(version) && *last_copied == 0 && is_torn(store, location, version).await {
@@ -172,6 +207,47 @@ mod tests {
         assert_eq!(hint(), "102");
         copies.copy(&store, "ns/t", 2, "{}".into(), seen(&store)).await.unwrap();
         assert_eq!(hint(), "2", "a table made anew begins anew");
+    }
+
+    #[tokio::test]
+    async fn of_the_versions_that_wait_for_a_slow_store_only_the_newest_is_copied() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        let copies = VersionCopies::default();
+
+        let table = copies.0.lock().entry("ns/t".into()).or_default().clone();
+        let slow_write = table.last_copied.lock().await;
+
+        let all = (1..=10)
+            .map(|version| copies.copy(&store, "ns/t", version, version.to_string().into(), seen(&store)));
+        let mut all = std::pin::pin!(futures::future::try_join_all(all));
+        assert!(futures::FutureExt::now_or_never(&mut all).is_none());
+        drop(slow_write);
+        all.await.unwrap();
+
+        let copy = |version| std::fs::read_to_string(dir.path().join(layout::metadata_copy("ns/t", version)));
+        assert_eq!(Vec::from_iter((1..=10).filter_map(|version| copy(version).ok())), ["10"]);
+        assert_eq!(read_hint(&store, "ns/t").await.unwrap(), Some(10));
+    }
+
+    #[tokio::test]
+    async fn the_copy_that_the_hint_has_just_named_outlasts_a_leap() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        let copies = VersionCopies::default();
+        let stored = || {
+            Vec::from_iter(
+                (1..=150).filter(|version| dir.path().join(layout::metadata_copy("ns/t", *version)).exists()),
+            )
+        };
+
+        for version in [9, 10, 100] {
+            copies.copy(&store, "ns/t", version, "{}".into(), seen(&store)).await.unwrap();
+        }
+        assert_eq!(stored(), [10, 100]);
+
+        copies.copy(&store, "ns/t", 150, "{}".into(), seen(&store)).await.unwrap();
+        assert_eq!(stored(), [100, 150]);
     }
 
     #[tokio::test]
