@@ -29,12 +29,15 @@ use bytes::Bytes;
 use futures::future::join_all;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use parquet::arrow::ProjectionMask;
-use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ParquetRecordBatchReaderBuilder};
+use parquet::arrow::arrow_reader::{
+    ArrowReaderMetadata, ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder,
+};
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use parquet::file::reader::{ChunkReader, Length};
 use std::fs::File;
 use std::io::Write;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 use storage::disk::Spill;
@@ -189,12 +192,23 @@ impl DataFileFooter {
                 .with_projection(ProjectionMask::leaves(schema, leaves.iter().copied()))
                 .with_row_groups(vec![number])
                 .with_batch_size(batch_rows(&self.metadata, BATCH_ROWS));
-            for batch in reader.build().map_err(|e| damaged(file, e))? {
-                each(&batch.map_err(|e| damaged(file, e))?)?;
+            let mut reader = reader.build().map_err(|e| damaged(file, e))?;
+            while let Some(batch) = next_unchecked_batch(&mut reader, file)? {
+                each(&batch)?;
             }
         }
         Ok(())
     }
+}
+
+/// Decodes pages that no checksum has vouched for. The Parquet library panics on some damage, such as a wrong length of levels.
+fn next_unchecked_batch(
+    reader: &mut ParquetRecordBatchReader,
+    file: &DataFile,
+) -> Result<Option<RecordBatch>, LakeError> {
+    let next = catch_unwind(AssertUnwindSafe(|| reader.next()))
+        .map_err(|_| damaged(file, "a page cannot be decoded"))?;
+    next.transpose().map_err(|e| damaged(file, e))
 }
 
 /// Reads several footers at a time, and yields them in the order of their files.
