@@ -31,7 +31,14 @@ impl World {
             if moves::has_work(&image) {
                 self.send_all(moves::due(&image, &|t| self.has_table(t)));
             }
-            (0..self.machines.len()).filter(|m| self.has_left(*m)).for_each(|m| self.take_down(m, false, 0));
+            for machine in image.former_ids.iter().copied().map(machine_of) {
+                if self.has_left(machine) {
+                    self.take_down(machine, false, 0);
+                } else if self.is_healing.get() {
+                    // The registration of its new disk may have arrived only after it was taken down.
+                    self.start(machine);
+                }
+            }
             for (id, b) in image.registered() {
                 self.send_all(rules::cluster::boot::remainder(&image, id, b.epoch, true));
             }

@@ -148,9 +148,11 @@ impl World {
         (0..self.machines.len()).filter_map(|m| self.process(m))
     }
 
-    /// Its broker was decommissioned.
+    /// Its broker was decommissioned. A wiped disk that registers with the id afterwards is a new broker, which stays.
     pub fn has_left(&self, machine: usize) -> bool {
-        self.image().former_ids.contains(&BrokerId(machine as i32))
+        let image = self.image();
+        let id = BrokerId(machine as i32);
+        image.former_ids.contains(&id) && !image.brokers.contains_key(&id)
     }
 
     /// The wall clocks of the machines differ.
